@@ -20,6 +20,7 @@ export { TunnelPool } from './io/tunnel-pool.ts';
 export {
   askAgent,
   forward,
+  linesOf,
   openRequest,
   requestChunks,
   requestJson,

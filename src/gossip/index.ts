@@ -35,6 +35,7 @@ export type { Roster } from './core/hearsay.ts';
 export type { RoundResult } from './core/rounds.ts';
 export type { GossipMember, GossipMemberChange } from './io/member-list.ts';
 export type { Records, RecordVersion, RoundChannel } from './io/record-plane.ts';
+export { CLIENT_TUNNEL } from './io/tunnel.ts';
 export type { RecordAuthenticator };
 
 export interface GossipConfig extends Pick<RecordPlaneConfig, 'self' | 'seed' | 'log'> {
@@ -271,14 +272,14 @@ export class Gossip {
     return this.#plane.tunnels.open(member, signal);
   }
 
-  /** Like `openTunnel`, for one connection to a forwarded port. */
-  openPortTunnel(member: string, signal: AbortSignal): Promise<Duplex> {
-    return this.#plane.portTunnels.open(member, signal);
+  /** Like `openTunnel`, on behalf of a client of the API. It takes no capacity from the agents' own requests. */
+  openClientTunnel(member: string, signal: AbortSignal): Promise<Duplex> {
+    return this.#plane.clientTunnels.open(member, signal);
   }
 
   /** Accepts tunnels from other members. @returns Stops accepting. */
   onTunnel(handler: TunnelHandler): () => void {
-    const stops = [this.#plane.tunnels, this.#plane.portTunnels].map((one) =>
+    const stops = [this.#plane.tunnels, this.#plane.clientTunnels].map((one) =>
       one.onTunnel(handler),
     );
     return () => {

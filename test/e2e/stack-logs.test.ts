@@ -56,6 +56,6 @@ t.test('the logs of a stack', { skip: skipUnless('lab'), timeout: 240_000 }, asy
   succeeded(t, await shoal('lab', 'partition', '--dir', lab.dir, 'node2'));
   await say(5);
   const { code, stdout, stderr } = await shoal('stack', 'logs', '--raw', 'shop');
-  t.strictSame([code, stdout], [0, 'line1\nline3\nline5\n'], 'an offline node blocks nothing');
-  t.match(stderr, /incomplete log of shop_even\.1/);
+  t.strictSame([code, stdout], [1, 'line1\nline3\nline5\n'], 'the rest is printed');
+  t.match(stderr, /missing the log of shop_even\.1/);
 });

@@ -7,6 +7,7 @@ import { NETWORKS_MAX } from '../../src/control/store/core/decide-network.ts';
 import { NODES_MAX } from '../../src/control/store/core/decide-node.ts';
 import { ATTACHMENTS_PER_NODE_MAX, TASKS_MAX } from '../../src/control/store/core/limits.ts';
 import { VIPS_MAX } from '../../src/dataplane/overlay/core/tables.ts';
+import { CLIENT_TUNNEL, REQUEST_TUNNEL } from '../../src/gossip/io/tunnel.ts';
 import { PREFERENCES_MAX } from '../../src/model/constraint.ts';
 import { NAMED_DEVICES_MAX } from '../../src/model/device-values.ts';
 import { SWARM_ADDRESSES_MAX } from '../../src/model/floating-addresses.ts';
@@ -28,6 +29,8 @@ const FIGURES: Readonly<Record<string, number>> = {
   'attachments, with those of tasks': ATTACHMENTS_PER_NODE_MAX,
   'virtual IPs that it knows': VIPS_MAX,
   "bytes of a request's body": BODY_BYTES_MAX,
+  'streams and requests that it forwards for clients': CLIENT_TUNNEL.perMemberMax,
+  'its own requests and transfers': REQUEST_TUNNEL.perMemberMax,
   'events that `docker events` replays': EVENTS_KEPT_MAX,
 };
 

@@ -172,8 +172,9 @@ function logsOf(
     tasks,
     onTasks: (listener: () => void) =>
       swarm.manager?.onChange(() => listener()) ?? (() => undefined),
-    logs: swarm.peers.logs.bind(swarm.peers),
-    hostnameOf: (nodeId: string) => swarm.manager?.node(nodeId)?.description.hostname,
+    openLogs: (stopped: AbortSignal) => swarm.peers.openLogs(stopped),
+    node: (id: string) => swarm.manager?.node(id),
+    nodes: () => swarm.manager?.nodes() ?? [],
   };
   return taskLogs(sources, query, signal);
 }

@@ -50,7 +50,7 @@ export function createContainerBackend(
       const name =
         node.active?.assignments.nodes.find(({ id }) => id === nodeId)?.hostname ?? nodeId;
       return {
-        ...nodeUpstream(node, nodeId, DOCKER_PREFIX),
+        ...nodeUpstream(node, nodeId, DOCKER_PREFIX, 'client'),
         name: `node ${name}`,
         tooOldText: `the task runs on node ${name}, whose agent does not accept this command from other nodes: run it on ${name}, or upgrade that agent`,
       };
@@ -64,12 +64,17 @@ export function swarmNodes(node: OwnNode): SwarmNodes {
       const { identity, assignments } = requireSwarm(node);
       return assignments.nodes.map((entry) => ({ ...entry, isSelf: entry.id === identity.nodeId }));
     },
-    upstream: (nodeId) => nodeUpstream(node, nodeId, ''),
+    upstream: (nodeId, user = 'agent') => nodeUpstream(node, nodeId, '', user),
   };
 }
 
-/** The Docker API of another node, through a tunnel. */
-export function nodeUpstream(node: OwnNode, nodeId: string, prefix: string): Upstream {
+/** The Docker API of another node, through a tunnel. @param user Selects the budget of tunnels. */
+export function nodeUpstream(
+  node: OwnNode,
+  nodeId: string,
+  prefix: string,
+  user: 'agent' | 'client',
+): Upstream {
   return peerUpstream(nodeId, prefix, async (signal) => {
     const { active } = node;
     if (active === undefined)
@@ -77,7 +82,10 @@ export function nodeUpstream(node: OwnNode, nodeId: string, prefix: string): Ups
         { code: 'SWARM_INACTIVE' },
         "this node is no longer part of a swarm: join one with 'shoal swarm join'",
       );
-    return active.gossip.openTunnel(nodeId, signal);
+    const { gossip } = active;
+    return user === 'agent'
+      ? gossip.openTunnel(nodeId, signal)
+      : gossip.openClientTunnel(nodeId, signal);
   });
 }
 

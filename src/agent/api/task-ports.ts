@@ -39,13 +39,9 @@ export function taskPorts(node: OwnNode): TaskPorts {
       throw conflict(`task ${taskId} ${why} port ${port}`);
     },
     otherNode(ref) {
-      const { assignments, identity, gossip } = node.requireActive();
+      const { assignments, identity } = node.requireActive();
       const { id } = resolveReference('node', ref, assignments.nodes, (one) => [one.hostname]);
-      if (id === identity.nodeId) return undefined;
-      return {
-        ...nodeUpstream(node, id, ''),
-        connect: (signal) => gossip.openPortTunnel(id, signal),
-      };
+      return id === identity.nodeId ? undefined : nodeUpstream(node, id, '', 'client');
     },
   };
 }

@@ -2,7 +2,7 @@ import { setMaxListeners } from 'node:events';
 import { errorMessage } from '../../base/error.ts';
 import { abortWith } from '../../base/io/abort-with.ts';
 import type { TaskId } from '../../model/swarm-model.ts';
-import type { LogRange, Runtime } from '../../runtime/index.ts';
+import { type LogRange, type Runtime, RuntimeError } from '../../runtime/index.ts';
 import { type LogBlock, LogMerge } from './log-merge.ts';
 
 export type ReadTaskLog = Runtime['logs'];
@@ -27,7 +27,8 @@ export async function* readLocalLogs(
       for await (const records of readLog(taskId as TaskId, query, stopped))
         yield records.map((record) => ({ taskId, record }));
     } catch (error) {
-      yield [{ taskId, failed: errorMessage(error) }];
+      const isAbsent = error instanceof RuntimeError && error.code === 'RUNTIME_NOT_FOUND';
+      yield [{ taskId, failed: errorMessage(error), ...(isAbsent && { isAbsent }) }];
     }
   }
   const reading = Promise.all(tasks.map((id) => merge.add(readOne(id))));

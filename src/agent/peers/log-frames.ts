@@ -1,4 +1,5 @@
 import { FRAME_HEADER_BYTES, FrameAligner } from '../../base/frames.ts';
+import { namesAbsentLog } from '../../previous/task-logs.ts';
 import type { LogBlock, NodeLogItem } from './log-merge.ts';
 
 /**
@@ -11,7 +12,7 @@ import type { LogBlock, NodeLogItem } from './log-merge.ts';
  *
  * Big-endian. `length` excludes itself; `task` is an index into the requested list. Heartbeats keep the
  * stream alive while no task writes. A frame of the kind `attributes` belongs to the next record. It is sent only for a
- * request with `details`.
+ * request with `details`. In a frame of the kind `failed`, the time is 1 if the log does not exist.
  */
 /** The offsets below count from the end of `length`. */
 const HEAD_BYTES = 11;
@@ -36,7 +37,12 @@ export function encodeLogFrames(block: LogBlock, indexes: ReadonlyMap<string, nu
   for (const item of block) {
     const task = indexes.get(item.taskId) ?? 0;
     if ('failed' in item) {
-      frames.push({ kind: 'failed', task, atNs: 0n, data: Buffer.from(item.failed) });
+      frames.push({
+        kind: 'failed',
+        task,
+        atNs: item.isAbsent ? 1n : 0n,
+        data: Buffer.from(item.failed),
+      });
       continue;
     }
     const { stream, atNs, data, attributes } = item.record;
@@ -89,8 +95,11 @@ export function logFrameReader(tasks: readonly string[]) {
       if (kind === undefined) return undefined;
       const taskId = tasks[view.getUint16(at + 1)] ?? '';
       const data = bytes.subarray(at + HEAD_BYTES, end);
-      if (kind === 'failed') items.push({ taskId, failed: data.toString() });
-      else if (kind === 'attributes') attributes = data.toString();
+      if (kind === 'failed') {
+        const failed = data.toString();
+        const isAbsent = view.getBigUint64(at + 3) === 1n || namesAbsentLog(failed);
+        items.push({ taskId, failed, ...(isAbsent && { isAbsent }) });
+      } else if (kind === 'attributes') attributes = data.toString();
       else if (kind !== 'heartbeat') {
         const record = { stream: kind, atNs: view.getBigUint64(at + 3), data };
         items.push({ taskId, record: attributes ? { ...record, attributes } : record });

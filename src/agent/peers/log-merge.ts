@@ -4,8 +4,8 @@ const BLOCK_ITEMS_MAX = 1_024;
 
 export type NodeLogItem =
   | { readonly taskId: string; readonly record: LogRecord }
-  /** Ends the log of this task with an error. */
-  | { readonly taskId: string; readonly failed: string };
+  /** Ends the log of this task with an error. `isAbsent`: the node knows that it has no such log. */
+  | { readonly taskId: string; readonly failed: string; readonly isAbsent?: true };
 
 export type LogBlock = readonly NodeLogItem[];
 

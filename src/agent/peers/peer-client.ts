@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events';
 import type { ClientRequest } from 'node:http';
 import type * as z from 'zod';
 import {
@@ -11,31 +12,40 @@ import type { HostPort } from '../../base/host-port.ts';
 import { abortWith, ScopedAbortController } from '../../base/io/abort-with.ts';
 import { IdleTimeout } from '../../base/io/watch-pauses.ts';
 import type { Gossip } from '../../gossip/index.ts';
+import { lacksLogChannel } from '../../previous/task-logs.ts';
 import type { LogRange } from '../../runtime/index.ts';
 import { type ReadTaskLog, readLocalLogs } from './local-logs.ts';
+import { ChannelRefusal, LogChannel } from './log-channel.ts';
 import { logFrameReader } from './log-frames.ts';
 import type { LogBlock } from './log-merge.ts';
 import {
   FACTS_PATH,
   factsMessage,
-  HEARTBEAT_MS,
+  LOG_CHANNEL_PATH,
   LOGS_PATH,
+  type LogsRequest,
   MANAGERS_PATH,
   managersResponse,
   PEER_JSON_BYTES_MAX,
+  SILENCE_MS_MAX,
 } from './peer-protocol.ts';
 import { peerUpstream } from './peer-upstream.ts';
 
-/** Ends a log stream without records or heartbeats; allows for two lost heartbeats. */
-const SILENCE_MS_MAX = 3.5 * HEARTBEAT_MS;
 const BLOCK_BYTES = 32_768;
 
 export interface PeerClientOptions {
-  readonly gossip: Pick<Gossip, 'openTunnel'>;
+  readonly gossip: Pick<Gossip, 'openTunnel' | 'openClientTunnel'>;
   /** Id of this node. */
   readonly self: string;
   readonly readLog: ReadTaskLog;
 }
+
+/** Reads the logs of tasks on one node, which may be this one. @throws SwarmError SWARM_UNREACHABLE */
+export type ReadNodeLogs = (
+  nodeId: string,
+  tasks: readonly string[],
+  query: LogRange,
+) => AsyncIterable<LogBlock>;
 
 /** Sends requests to the agents of other nodes. */
 export class PeerClient {
@@ -54,19 +64,20 @@ export class PeerClient {
     this.#pool.destroy();
   }
 
-  /** Logs of tasks on one node, which may be this one. @throws SwarmError SWARM_UNREACHABLE */
-  async *logs(
-    nodeId: string,
-    tasks: readonly string[],
-    query: LogRange,
-    signal: AbortSignal,
-  ): AsyncIterable<LogBlock> {
+  /** Returns the reader for one client, which uses one tunnel for each node. Abort `signal` when the client is done. */
+  openLogs(signal: AbortSignal): ReadNodeLogs {
     const { self, readLog } = this.#options;
-    using reading = new ScopedAbortController();
-    const stopped = abortWith(reading, signal, this.#closing.signal);
-    yield* nodeId === self
-      ? readLocalLogs(readLog, tasks, query, stopped)
-      : this.#remoteLogs(nodeId, tasks, query, stopped);
+    const stopped = abortWith(new AbortController(), signal, this.#closing.signal);
+    setMaxListeners(0, stopped);
+    const channels = new Map<string, LogChannel>();
+    return (nodeId, tasks, query) =>
+      nodeId === self
+        ? readLocalLogs(readLog, tasks, query, stopped)
+        : decodeLogs(
+            nodeId,
+            tasks,
+            this.#readBatch(channels, nodeId, { ...query, tasks: [...tasks] }, stopped),
+          );
   }
 
   /** Opens a request without sending its body. It lasts until `signal` aborts. @throws SwarmError SWARM_UNREACHABLE */
@@ -106,35 +117,57 @@ export class PeerClient {
     return schema.parse(response.json);
   }
 
-  #upstream(nodeId: string): Upstream {
+  #upstream(nodeId: string, open: keyof PeerClientOptions['gossip'] = 'openTunnel'): Upstream {
     return {
-      ...peerUpstream(nodeId, '', (signal) => this.#options.gossip.openTunnel(nodeId, signal)),
+      ...peerUpstream(nodeId, '', (signal) => this.#options.gossip[open](nodeId, signal)),
       // The peer server handles these routes itself, so they need no hop header.
       headers: { host: 'node' },
       jsonBytesMax: PEER_JSON_BYTES_MAX,
     };
   }
 
-  async *#remoteLogs(
+  async *#readBatch(
+    channels: Map<string, LogChannel>,
     nodeId: string,
-    tasks: readonly string[],
-    query: LogRange,
+    json: LogsRequest,
     signal: AbortSignal,
-  ): AsyncIterable<LogBlock> {
-    const json = { ...query, tasks };
-    const sent = { method: 'POST', path: LOGS_PATH, json, idleMsMax: SILENCE_MS_MAX };
-    try {
-      const { response, chunks } = await requestChunks(this.#upstream(nodeId), sent, signal);
-      checkStatus(response.statusCode, nodeId);
-      const readFrames = logFrameReader(tasks);
-      for await (const chunk of blocksOf(chunks)) {
-        const block = readFrames(chunk);
-        if (block === undefined) throw new Error(`node ${nodeId} sent a malformed log stream`);
-        yield block;
+  ): AsyncIterable<Buffer> {
+    const upstream = this.#upstream(nodeId, 'openClientTunnel');
+    if (json.follow) {
+      const open = (closed: AbortSignal) =>
+        openRequest(upstream, { method: 'POST', path: LOG_CHANNEL_PATH }, closed);
+      if (channels.get(nodeId)?.isClosed) channels.delete(nodeId);
+      try {
+        return yield* channels
+          .getOrInsertComputed(nodeId, () => new LogChannel(open, signal))
+          .read(json);
+      } catch (error) {
+        if (!(error instanceof ChannelRefusal)) throw error;
+        if (!lacksLogChannel(error.status)) checkStatus(error.status, nodeId);
       }
-    } catch (error) {
-      throw error instanceof IdleTimeout ? new Error(`node ${nodeId} timed out`) : error;
     }
+    using reading = new ScopedAbortController();
+    const sent = { method: 'POST', path: LOGS_PATH, json, idleMsMax: SILENCE_MS_MAX };
+    const { response, chunks } = await requestChunks(upstream, sent, abortWith(reading, signal));
+    checkStatus(response.statusCode, nodeId);
+    yield* chunks;
+  }
+}
+
+async function* decodeLogs(
+  nodeId: string,
+  tasks: readonly string[],
+  chunks: AsyncIterable<Buffer>,
+): AsyncIterable<LogBlock> {
+  const readFrames = logFrameReader(tasks);
+  try {
+    for await (const chunk of blocksOf(chunks)) {
+      const block = readFrames(chunk);
+      if (block === undefined) throw new Error(`node ${nodeId} sent a malformed log stream`);
+      yield block;
+    }
+  } catch (error) {
+    throw error instanceof IdleTimeout ? new Error(`node ${nodeId} timed out`) : error;
   }
 }
 

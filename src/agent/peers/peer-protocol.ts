@@ -7,6 +7,8 @@ import { REQUEST_FACTS_MAX } from '../../gossip/index.ts';
 /** Maximum number of tasks in one log request. */
 export const LOG_TASKS_MAX = 1_000;
 export const LOGS_PATH = '/logs';
+/** See `log-channel.ts`. */
+export const LOG_CHANNEL_PATH = '/logs/channel';
 export const FACTS_PATH = '/facts';
 export const MANAGERS_PATH = '/managers';
 /** Prefix of requests to another node's Docker API. */
@@ -15,6 +17,8 @@ export const DOCKER_PREFIX = '/docker';
 export const ENGINE_PREFIX = '/engine';
 
 export const HEARTBEAT_MS = 10_000;
+/** Ends a log stream without records or heartbeats; allows for two lost heartbeats. */
+export const SILENCE_MS_MAX = 3.5 * HEARTBEAT_MS;
 /** Timeout for the headers of a request or response. */
 export const PEER_ANSWER_MS_MAX = 15_000;
 export const PEER_JSON_BYTES_MAX = 256 * 1024;
@@ -30,6 +34,8 @@ export const logsRequest = z.object({
   details: z.boolean().exactOptional(),
   untilMs: z.number().exactOptional(),
 });
+
+export type LogsRequest = z.infer<typeof logsRequest>;
 
 /** A request contains the facts to confirm, the response those that hold. */
 export const factsMessage = z.object({

@@ -10,14 +10,16 @@ import {
   SHOAL_PREFIX,
   watchClose,
 } from '../../api/index.ts';
+import { addCount } from '../../base/collections.ts';
 import { errorMessage } from '../../base/error.ts';
 import type { HostPort } from '../../base/host-port.ts';
 import type { Throttle } from '../../base/io/throttle.ts';
-import type { Gossip } from '../../gossip/index.ts';
+import { CLIENT_TUNNEL, type Gossip } from '../../gossip/index.ts';
 import type { Log } from '../host/log.ts';
 import type { NodeAcknowledgements } from './acknowledgements.ts';
 import { readEnvelopes } from './envelope-streams.ts';
 import { type ReadTaskLog, readLocalLogs } from './local-logs.ts';
+import { serveLogChannel } from './log-channel.ts';
 import { encodeLogFrames, HEARTBEAT_FRAME } from './log-frames.ts';
 import {
   DOCKER_PREFIX,
@@ -26,7 +28,9 @@ import {
   FACTS_PATH,
   factsMessage,
   HEARTBEAT_MS,
+  LOG_CHANNEL_PATH,
   LOGS_PATH,
+  type LogsRequest,
   logsRequest,
   MANAGERS_PATH,
   PEER_ANSWER_MS_MAX,
@@ -49,6 +53,9 @@ export interface PeerServerOptions {
   readonly onEnvelopes?: (frames: Uint8Array) => void;
   readonly log: Log;
 }
+
+/** Only managers forward the streams of clients, and each tunnel can make this node buffer a window of data. */
+const WORKER_CLIENT_TUNNELS_MAX = 128;
 
 /** Routes of the Docker API that managers may use, by prefix. */
 const DOCKER_ROUTES = [
@@ -75,6 +82,7 @@ export class PeerServer {
   readonly #server: Server;
   /** Node at the other end of each tunnel. */
   readonly #peers = new WeakMap<Duplex, string>();
+  readonly #workerTunnels = new Map<string, number>();
   readonly #closing = new AbortController();
   readonly #unsubscribe: () => void;
 
@@ -83,7 +91,8 @@ export class PeerServer {
     this.#server = createServer({ headersTimeout: PEER_ANSWER_MS_MAX, requestTimeout: 0 });
     this.#server.on('request', (request, response) => void this.#serve(request, response));
     this.#server.on('upgrade', (request, socket, head) => this.#upgrade(request, socket, head));
-    this.#unsubscribe = options.gossip.onTunnel((raw, peer) => {
+    this.#unsubscribe = options.gossip.onTunnel((raw, peer, kind) => {
+      if (kind === CLIENT_TUNNEL && !options.isManager(peer) && !this.#admit(raw, peer)) return;
       const tunnel = (options.isManager(peer) && options.throttle?.wrap(raw)) || raw;
       this.#peers.set(tunnel, peer);
       this.#server.emit('connection', tunnel);
@@ -93,6 +102,13 @@ export class PeerServer {
   close(): void {
     this.#unsubscribe();
     this.#closing.abort();
+  }
+
+  #admit(tunnel: Duplex, worker: string): boolean {
+    addCount(this.#workerTunnels, worker);
+    tunnel.once('close', () => addCount(this.#workerTunnels, worker, -1));
+    if ((this.#workerTunnels.get(worker) ?? 0) > WORKER_CLIENT_TUNNELS_MAX) tunnel.destroy();
+    return !tunnel.destroyed;
   }
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -113,6 +129,9 @@ export class PeerServer {
         answer(response, 403, { message: 'only managers are allowed to do this' });
       } else if (request.method === 'POST' && request.url === LOGS_PATH) {
         await this.#serveLogs(request, response);
+      } else if (request.method === 'POST' && request.url === LOG_CHANNEL_PATH) {
+        const closed = watchClose(response, this.#closing.signal);
+        await serveLogChannel(request, response, (...batch) => this.#readLogs(...batch), closed);
       } else if (this.#options.docker !== undefined && dockerPathOf(request) !== undefined) {
         this.#options.docker.onRequest(toLocal(request), response);
       } else {
@@ -151,18 +170,22 @@ export class PeerServer {
   }
 
   async #serveLogs(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { tasks, ...query } = await readPeerJson(request, logsRequest);
+    const batch = await readPeerJson(request, logsRequest);
     const signal = watchClose(response, this.#closing.signal);
     response.writeHead(200, { 'Content-Type': 'application/octet-stream' });
     response.flushHeaders();
     using _heartbeat = setInterval(() => response.write(HEARTBEAT_FRAME), HEARTBEAT_MS);
-    const indexes = new Map(tasks.map((id, index) => [id, index]));
-    for await (const block of readLocalLogs(this.#options.readLog, tasks, query, signal)) {
+    for await (const bytes of this.#readLogs(batch, signal)) {
       // Rejects if the client disconnects; the loop ends then.
-      if (!response.write(encodeLogFrames(block, indexes)))
-        await once(response, 'drain', { signal }).catch(() => undefined);
+      if (!response.write(bytes)) await once(response, 'drain', { signal }).catch(() => undefined);
     }
     response.end();
+  }
+
+  async *#readLogs({ tasks, ...query }: LogsRequest, signal: AbortSignal): AsyncIterable<Buffer> {
+    const indexes = new Map(tasks.map((id, index) => [id, index]));
+    for await (const block of readLocalLogs(this.#options.readLog, tasks, query, signal))
+      yield encodeLogFrames(block, indexes);
   }
 }
 

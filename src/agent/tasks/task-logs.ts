@@ -15,8 +15,15 @@ import {
 import type { LogRange, LogRecord } from '../../runtime/index.ts';
 import { taskWaitMs } from '../peers/local-logs.ts';
 import { type LogBlock, LogMerge, type NodeLogItem } from '../peers/log-merge.ts';
-import type { PeerClient } from '../peers/peer-client.ts';
+import type { PeerClient, ReadNodeLogs } from '../peers/peer-client.ts';
 import { LOG_TASKS_MAX } from '../peers/peer-protocol.ts';
+import {
+  describeMissing,
+  isAtOfflineSite,
+  isGone,
+  type LogNode,
+  type MissingLog,
+} from './missing-logs.ts';
 
 /** Delay before reading again from a node that failed, while its tasks are followed. */
 const RETRY_MS = 2_000;
@@ -28,8 +35,9 @@ export interface TaskLogSources {
   tasks(of: Pick<TaskLogQuery, 'serviceIds' | 'taskId'>): readonly TaskObject[];
   /** Calls `listener` when tasks may have changed. @returns Unsubscribes. */
   onTasks(listener: () => void): () => void;
-  readonly logs: PeerClient['logs'];
-  hostnameOf(nodeId: string): string | undefined;
+  readonly openLogs: PeerClient['openLogs'];
+  node(id: string): LogNode | undefined;
+  nodes(): readonly LogNode[];
 }
 
 /** State of reading the log of one task. */
@@ -42,13 +50,16 @@ interface Reading {
   lastNs: bigint;
   /** After a reconnect, records up to this time are duplicates. */
   fromNs: bigint;
-  /** Whether the client was warned that the log is incomplete. */
+  /** Why the last attempt has failed, unless the result is complete without this log. */
+  missing: string | undefined;
+  /** Whether the client was warned since the last record. */
   hasWarned: boolean;
 }
 
 /**
- * Merges the logs of services' tasks from all nodes by time. If a node fails, a warning line replaces its output,
- * and following retries.
+ * Merges the logs of services' tasks from all nodes by time. A follower is warned when a node fails, and retries.
+ *
+ * @throws Error after the last line, if a log is incomplete.
  */
 export async function* taskLogs(
   sources: TaskLogSources,
@@ -66,6 +77,9 @@ class LogRun {
   readonly #query: TaskLogQuery;
   readonly #signal: AbortSignal;
   readonly #merge: LogMerge;
+  readonly #readLogs: ReadNodeLogs;
+  /** The first task that was removed before its log could be read. */
+  #lost: MissingLog | undefined;
   readonly #readings = new Map<string, Reading>();
   /** Nodes being read, including those waiting for a retry. */
   #busyCount = 0;
@@ -81,6 +95,7 @@ class LogRun {
     this.#sources = sources;
     this.#query = query;
     this.#signal = signal;
+    this.#readLogs = sources.openLogs(signal);
     const { follow } = query;
     this.#merge = new LogMerge({ follow, waitMs: taskWaitMs(follow) + NODE_WAIT_MS, signal });
   }
@@ -92,14 +107,18 @@ class LogRun {
     if (this.#signal.aborted) return;
     this.#update();
     for await (const block of this.#merge.read()) yield block.map((item) => this.#recordOf(item));
+    const missing = [this.#lost ?? [], ...this.#readings.values().map(missingOf)].flat();
+    if (missing.length > 0 && !this.#signal.aborted) throw new Error(describeMissing(missing));
   }
 
   /** Forgets the tasks that the managers have removed, once the client has their last lines. */
   #forgetRemoved(): void {
     const existing = new Set<string>(this.#sources.tasks(this.#query).map(({ id }) => id));
-    for (const [id, { state }] of this.#readings)
-      if (state !== 'reading' && !existing.has(id) && !this.#merge.holds(id))
-        this.#readings.delete(id);
+    for (const [id, reading] of this.#readings) {
+      if (reading.state === 'reading' || existing.has(id) || this.#merge.holds(id)) continue;
+      this.#lost ??= missingOf(reading)[0];
+      this.#readings.delete(id);
+    }
   }
 
   /** Starts reading new tasks. Ends the stream if no more lines can follow. */
@@ -111,7 +130,12 @@ class LogRun {
         this.#readings.get(task.id) ?? newReading(task, this.#isFirstUpdate && hasLog(task));
       this.#readings.set(task.id, reading);
       reading.task = task;
-      if (reading.state === 'pending' && hasLog(task)) due.push(reading);
+      if (reading.state !== 'pending' || !hasLog(task)) continue;
+      if (!isGone(this.#sources.node(task.nodeId ?? ''))) due.push(reading);
+      else {
+        reading.state = 'done';
+        if (this.#query.taskId !== undefined) reading.missing ??= 'its node has left the swarm';
+      }
     }
     // Tasks on the same node that need the same query are read together.
     for (const readings of groupBy(due, (one) => `${one.task.nodeId} ${startOf(one)}`).values())
@@ -136,26 +160,29 @@ class LogRun {
     });
   }
 
-  /** Never throws: errors become warning lines. */
+  /** Never throws: errors are recorded in the readings. */
   async *#readNode(readings: readonly Reading[]): AsyncIterable<LogBlock> {
     const nodeId = readings[0]?.task.nodeId ?? '';
     for (const reading of readings) {
       reading.state = 'reading';
+      reading.missing = undefined;
       reading.fromNs = reading.lastNs > 0n ? reading.lastNs : -1n;
     }
     const byTask = new Map(readings.map((reading) => [reading.task.id as string, reading]));
     let mustRetry = false;
     try {
       const query = this.#queryOf(readings);
-      for await (const block of this.#sources.logs(nodeId, [...byTask.keys()], query, this.#signal))
-        yield block.filter((item) => accept(byTask, item));
+      for await (const block of this.#readLogs(nodeId, [...byTask.keys()], query))
+        yield block.filter((item) => this.#accept(byTask, item));
     } catch (error) {
       // The transport knows only the node's ID.
-      const hostname = this.#sources.hostnameOf(nodeId) || nodeId;
+      const hostname = this.#sources.node(nodeId)?.description.hostname || nodeId;
       const failed = errorMessage(error).replaceAll(nodeId, () => hostname);
+      const isExcused = ({ task }: Reading) =>
+        this.#query.taskId === undefined && isAtOfflineSite(task, () => this.#sources.nodes());
       yield byTask
         .values()
-        .filter(warnOnce)
+        .filter((reading) => this.#noteFailure(reading, failed, isExcused(reading)))
         .map(({ task }) => ({ taskId: task.id, failed }))
         .toArray();
       mustRetry = this.#query.follow;
@@ -164,6 +191,31 @@ class LogRun {
       reading.state = mustRetry && !isTerminal(reading.task.desiredState) ? 'pending' : 'done';
     if (readings.some(({ state }) => state === 'pending'))
       await delay(RETRY_MS, undefined, { signal: this.#signal }).catch(() => undefined);
+  }
+
+  /** Advances the reading of the item's task. @returns Whether the client gets the item. */
+  #accept(byTask: Map<string, Reading>, item: NodeLogItem): boolean {
+    const reading = byTask.get(item.taskId);
+    if (reading === undefined) return false;
+    if ('failed' in item) {
+      byTask.delete(item.taskId);
+      reading.state = 'done';
+      // A task may have been stopped before its start, or its container pruned.
+      if (item.isAbsent && this.#query.taskId === undefined) return false;
+      return this.#noteFailure(reading, item.failed, false);
+    }
+    if (item.record.atNs <= reading.fromNs) return false;
+    reading.lastNs = item.record.atNs;
+    reading.hasWarned = false;
+    return true;
+  }
+
+  /** @returns Whether to warn the client now, because no final error is about to name the log. */
+  #noteFailure(reading: Reading, reason: string, isExcused: boolean): boolean {
+    if (!isExcused) reading.missing = reason;
+    const isDue = !reading.hasWarned && (isExcused || this.#query.follow);
+    reading.hasWarned = true;
+    return isDue;
   }
 
   /** @param readings All have the same `startOf`. */
@@ -190,25 +242,8 @@ class LogRun {
   }
 }
 
-/** Advances the reading of the item's task. @returns Whether the item is new to the client. */
-function accept(byTask: Map<string, Reading>, item: NodeLogItem): boolean {
-  const reading = byTask.get(item.taskId);
-  if (reading === undefined) return false;
-  if ('failed' in item) {
-    byTask.delete(item.taskId);
-    reading.state = 'done';
-    return warnOnce(reading);
-  }
-  if (item.record.atNs <= reading.fromNs) return false;
-  reading.lastNs = item.record.atNs;
-  return true;
-}
-
-function warnOnce(reading: Reading): boolean {
-  const isFirst = !reading.hasWarned;
-  reading.hasWarned = true;
-  return isFirst;
-}
+const missingOf = ({ task, missing }: Reading): MissingLog[] =>
+  missing === undefined ? [] : [{ task, reason: missing }];
 
 const warning = (task: TaskObject, reason: string): LogRecord => ({
   stream: 'stderr',
@@ -222,6 +257,7 @@ const newReading = (task: TaskObject, hasTail: boolean): Reading => ({
   hasTail,
   lastNs: 0n,
   fromNs: -1n,
+  missing: undefined,
   hasWarned: false,
 });
 
@@ -231,6 +267,6 @@ const startOf = ({ lastNs, hasTail }: Reading): 'resume' | 'tail' | 'all' =>
 
 /** Whether the task has reached the state in which it can write output. */
 function hasLog({ nodeId, status }: TaskObject): boolean {
-  const never = status.state === 'rejected' || status.state === 'orphaned';
+  const never = status.state === 'rejected' || (status.state === 'orphaned' && !status.container);
   return nodeId !== undefined && !never && compareTaskStates(status.state, 'starting') >= 0;
 }

@@ -70,6 +70,8 @@ async function copyLines(
   } catch (error) {
     const message = Buffer.from(`Error grabbing logs: ${errorMessage(error)}\n`);
     if (!signal.aborted) response.write(encodeOutput('failure', message, format.framed));
+    // The output of a terminal has no frame for an error, so only an unfinished response makes the client fail.
+    if (!format.framed) return void response.write('', () => response.destroy());
   }
   response.end();
 }

@@ -14,6 +14,7 @@ import { AgentError, errorCode } from '../../base/error.ts';
 import type { ListenAddress } from '../../base/ip-address.ts';
 import type { Logger } from '../../base/logger.ts';
 import type { Caller } from '../../model/access.ts';
+import { CONNECTIONS_MAX, TCP_CONNECTIONS_MAX } from '../../model/api-limits.ts';
 import { DEPLOY_LOCK_HEADER } from '../../model/releases.ts';
 import { type ApiBackend, requireManager } from '../core/backend.ts';
 import {
@@ -69,10 +70,9 @@ import { taskRoutes } from './routes/tasks.ts';
 import { routesWithoutEngine, unregisteredImageRoutes } from './routes/without-engine.ts';
 import { shareLimit } from './shares.ts';
 import { listenOnSocket } from './socket.ts';
-import { openTcp, refuseCrossSite, TCP_CONNECTIONS_MAX, type TcpListener } from './tcp.ts';
+import { openTcp, refuseCrossSite, type TcpListener } from './tcp.ts';
 
 /** Open connections on the socket; further ones are dropped. */
-export const CONNECTIONS_MAX = 1024;
 /** Refused connections that stay open to receive the refusal; further ones are dropped. */
 const REFUSED_MAX = 64;
 export const CLOSE_GRACE_MS = 2_000;

@@ -18,13 +18,13 @@ import { portHolder } from '../../base/io/port-holder.ts';
 import type { ListenAddress } from '../../base/ip-address.ts';
 import type { Logger } from '../../base/logger.ts';
 import type { Caller } from '../../model/access.ts';
+import { TCP_CONNECTIONS_MAX } from '../../model/api-limits.ts';
 import { ApiError, forbidden } from '../wire/errors.ts';
 import { adminCaller } from './admission.ts';
 import { admitUnlisted } from './credentials.ts';
 import { socketRefused } from './socket.ts';
 
 /** Open connections on the port; further ones are dropped. As many again may be in their TLS handshake. */
-export const TCP_CONNECTIONS_MAX = 512;
 const HANDSHAKE_MS_MAX = 10_000;
 
 export interface TlsMaterial {

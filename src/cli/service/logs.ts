@@ -11,7 +11,7 @@ import {
 } from '../client/agent-client.ts';
 import type { ServiceJson, TaskJson } from '../client/docker-json.ts';
 import { SwarmApi } from '../client/swarm-api.ts';
-import { CliError, ignoreCliError, usage } from '../error.ts';
+import { CliError, ignoreCliError, partial, usage } from '../error.ts';
 import { createAgentClient, type FlagValues } from '../flags.ts';
 import { isReaderGone, write } from '../standard-streams.ts';
 
@@ -19,6 +19,8 @@ const FOLLOW_MS = 2 ** 31 - 1;
 const READ_MS = 60_000;
 const LAST_LINES_MS = 5_000;
 const LAST_CHARS_MAX = 4_096;
+/** Docker's wording begins each error frame of a log. */
+const DOCKER_PREFIX = 'Error grabbing logs: ';
 
 export const LOG_FLAGS = [
   ['-f, --follow', 'follow the log output'],
@@ -38,6 +40,8 @@ type LineHandler = (stream: 'stdout' | 'stderr', line: Buffer) => unknown;
 export class LogDemultiplexer extends Writable {
   readonly #reader = new RawStreamReader();
   readonly #onLine: LineHandler;
+  /** The text of the error frame. */
+  failure: string | undefined;
 
   /** @param onLine If it returns a promise, the next line waits for it. */
   constructor(onLine: LineHandler) {
@@ -54,7 +58,10 @@ export class LogDemultiplexer extends Writable {
     if (frames === undefined)
       throw new Error('the output stream is malformed, or a line is too long');
     for (const { stream, data } of frames) {
-      if (stream === 'engine') throw new Error(data.toString());
+      if (stream === 'engine') {
+        this.failure = data.toString();
+        throw new Error(this.failure);
+      }
       await this.#onLine(stream, data);
     }
   }
@@ -143,7 +150,8 @@ export async function printLogs(
   });
   const sink = new LogDemultiplexer(async (stream, bytes) => {
     if (flags.raw) return write(process[stream], bytes);
-    const { details, line } = splitDetails(bytes.toString('utf8'), flags.timestamps === true);
+    // Latin-1 maps each byte to one character, so the line keeps its bytes, whatever their encoding.
+    const { details, line } = splitDetails(bytes.toString('latin1'), flags.timestamps === true);
     const id = (key: string) => details.get(`com.docker.swarm.${key}`) ?? '';
     const name = await taskNames.getOrInsertComputed(id('task.id'), () =>
       nameTask(id('task.id'), id('service.id'), id('node.id')),
@@ -155,11 +163,14 @@ export async function printLogs(
     const extra = flags.details
       ? `${printable(others.map((pair) => pair.join('=')).join(','))} `
       : '';
-    return write(process[stream], `${name} | ${extra}${line.endsWith('\n') ? line : `${line}\n`}`);
+    const ended = Buffer.from(line.endsWith('\n') ? line : `${line}\n`, 'latin1');
+    return write(process[stream], Buffer.concat([Buffer.from(`${name} | ${extra}`), ended]));
   });
   const reader = createAgentClient(flags, flags.follow ? FOLLOW_MS : READ_MS);
   await reader.download(`${path}${query}`, sink).catch(async (error) => {
     if (isReaderGone(error)) return;
+    if (sink.failure !== undefined)
+      throw partial([printable(sink.failure.replace(DOCKER_PREFIX, '').trim())]);
     if (isAgentUnreachable(error)) await reader.throwIfRevoked();
     throw error;
   });

@@ -20,6 +20,7 @@ import {
   socketOf,
   withSocketHooks,
 } from './libp2p-workarounds.ts';
+import { CLIENT_TUNNEL } from './tunnel.ts';
 
 /** Only a member of a swarm needs libp2p, so it is loaded on demand. */
 const modules = () => import('./libp2p-modules.ts');
@@ -36,6 +37,8 @@ export const STREAM_OPEN_MS_MAX = 60_000;
 const YAMUX_PING_INTERVAL_MS = 86_400_000;
 /** All tunnels that have waited for a dial open at once, and may arrive before libp2p listens. yamux allows ten. */
 const EARLY_STREAMS_MAX = 512;
+/** Each protocol has its own limit. This one leaves the others yamux's default, however many tunnels clients hold. */
+const STREAMS_MAX = CLIENT_TUNNEL.perMemberMax + 1_000;
 const MESSAGE_BYTES_MAX = 1 << 20;
 const MESSAGE_ID_BYTES = 16;
 
@@ -101,7 +104,12 @@ export async function createLibp2pNode({
     connectionEncrypters: [m.noise()],
     streamMuxers: [
       guardedYamux(
-        m.yamux({ keepAliveInterval: YAMUX_PING_INTERVAL_MS, maxEarlyStreams: EARLY_STREAMS_MAX }),
+        m.yamux({
+          keepAliveInterval: YAMUX_PING_INTERVAL_MS,
+          maxEarlyStreams: EARLY_STREAMS_MAX,
+          maxInboundStreams: STREAMS_MAX,
+          maxOutboundStreams: STREAMS_MAX,
+        }),
       ),
     ],
     connectionManager: {

@@ -44,7 +44,7 @@ import {
 import { Relay } from './relay.ts';
 import { ROUND_PROTOCOL, RoundLinks } from './round-links.ts';
 import { loadStallCheck, type StallCheck } from './stall-check.ts';
-import { PORT_TUNNEL, REQUEST_TUNNEL, Tunnels } from './tunnel.ts';
+import { CLIENT_TUNNEL, REQUEST_TUNNEL, Tunnels } from './tunnel.ts';
 
 const EXCHANGE_PROTOCOL = '/shoal/ae/1';
 const TOPIC_PREFIX = '/shoal/n/';
@@ -148,7 +148,7 @@ export class RecordPlane {
   readonly #relay: Relay;
   readonly #links: RoundLinks;
   readonly tunnels: Tunnels;
-  readonly portTunnels: Tunnels;
+  readonly clientTunnels: Tunnels;
   readonly datagrams: DatagramStreams;
   #roundListener: RoundChannelListener | undefined;
   #inboundExchanges = 0;
@@ -198,7 +198,7 @@ export class RecordPlane {
       upgradeCircuit(node, circuit, signal),
     );
     this.tunnels = new Tunnels(REQUEST_TUNNEL, this.#connections);
-    this.portTunnels = new Tunnels(PORT_TUNNEL, this.#connections);
+    this.clientTunnels = new Tunnels(CLIENT_TUNNEL, this.#connections);
     this.datagrams = new DatagramStreams(this.#connections, signal, (datagram) =>
       config.onDatagram?.(datagram),
     );
@@ -284,7 +284,7 @@ export class RecordPlane {
       ...this.#relay.counters,
     };
     const { count: connections } = this.#connections;
-    const tunnels = this.tunnels.count + this.portTunnels.count;
+    const tunnels = this.tunnels.count + this.clientTunnels.count;
     return { counters, connections, tunnels, ...this.#core.table.counts() };
   }
 
@@ -292,7 +292,7 @@ export class RecordPlane {
     this.#driver.stop();
     this.#closing.abort();
     this.tunnels.close();
-    this.portTunnels.close();
+    this.clientTunnels.close();
     for (const stream of this.#streams.values()) stream.abort();
     this.#streams.clear();
     this.#listeners.clear();
@@ -314,7 +314,7 @@ export class RecordPlane {
     });
     for (const tunnels of [
       this.tunnels,
-      this.portTunnels,
+      this.clientTunnels,
       this.datagrams.tunnels,
       ...this.#relay.tunnels,
     ]) {

@@ -3,6 +3,7 @@ import type { Connection, Stream } from '@libp2p/interface';
 import { addCount } from '../../base/collections.ts';
 import { withTimeLimit } from '../../base/io/abort-with.ts';
 import { noteStreamed } from '../../base/io/stream-garbage.ts';
+import { CONNECTIONS_MAX, TCP_CONNECTIONS_MAX } from '../../model/api-limits.ts';
 import { SwarmError } from '../../model/swarm-error.ts';
 
 export interface TunnelKind {
@@ -13,18 +14,20 @@ export interface TunnelKind {
   readonly idleMsMax?: number;
 }
 
-export const TUNNELS_PER_MEMBER_MAX = 64;
-/** Requests between agents. The idle time is long enough for an interactive shell left open. */
+/** The agents' own requests. The idle time is long enough for an interactive shell left open. */
 export const REQUEST_TUNNEL: TunnelKind = {
   protocol: '/shoal/tunnel/1',
-  perMemberMax: TUNNELS_PER_MEMBER_MAX,
+  perMemberMax: 64,
   idleMsMax: 4 * 3_600_000,
 };
-/** Forwarded ports are counted apart, so that a busy one cannot keep the agents' own requests out. */
-export const PORT_TUNNEL: TunnelKind = {
+/**
+ * What a node forwards for the clients of its API, such as logs, exec and ports. A client may hold such a tunnel for as
+ * long as it likes, so they are counted apart. Each API connection needs at most one to a node.
+ */
+export const CLIENT_TUNNEL: TunnelKind = {
   ...REQUEST_TUNNEL,
   protocol: '/shoal/port/1',
-  perMemberMax: 128,
+  perMemberMax: CONNECTIONS_MAX + TCP_CONNECTIONS_MAX,
 };
 /** Limit for dialing a live member and opening the stream. It exceeds that of a handshake. */
 const TUNNEL_OPEN_MS_MAX = 30_000;
@@ -53,7 +56,7 @@ export interface TunnelConnections {
 }
 
 /** Called with each tunnel from another member. `from` is authenticated. */
-export type TunnelHandler = (tunnel: Duplex, from: string) => void;
+export type TunnelHandler = (tunnel: Duplex, from: string, kind: TunnelKind) => void;
 
 type Direction = 'inbound' | 'outbound';
 
@@ -119,7 +122,7 @@ export class Tunnels {
       stream.abort(new Error('tunnel rejected'));
       return;
     }
-    this.#handler(this.#wrap(stream, release), member);
+    this.#handler(this.#wrap(stream, release), member, this.kind);
   }
 
   /** Open tunnels end when their connections close. */

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
+import { createServer } from 'node:http';
 import t, { type Test } from 'tap';
 import { openLog } from '../../../src/agent/host/log.ts';
 import type { ReadTaskLog } from '../../../src/agent/peers/local-logs.ts';
@@ -12,8 +13,9 @@ import type { NodeLogItem } from '../../../src/agent/peers/log-merge.ts';
 import { PeerClient } from '../../../src/agent/peers/peer-client.ts';
 import { PEER_JSON_BYTES_MAX } from '../../../src/agent/peers/peer-protocol.ts';
 import { PeerServer, type PeerServerOptions } from '../../../src/agent/peers/peer-server.ts';
+import { LOG_STREAMS_MAX } from '../../../src/api/io/logs.ts';
 import { chunks } from '../../../src/base/collections.ts';
-import type { LogRange, LogRecord } from '../../../src/runtime/index.ts';
+import { type LogRange, type LogRecord, RuntimeError } from '../../../src/runtime/index.ts';
 import { Planes } from '../../gossip/io/planes.ts';
 import { itemsOf } from '../../support/blocks.ts';
 import { fuzzRuns } from '../../support/fuzz.ts';
@@ -22,6 +24,7 @@ import { fc } from '../../support/properties.ts';
 let tunnelCount = 0;
 const never = new AbortController().signal;
 const QUERY: LogRange = { stdout: true, stderr: true, follow: false };
+const FOLLOW: LogRange = { ...QUERY, follow: true };
 const log = openLog({ logLevel: 'silent' } as never);
 
 const record = (text: string, atNs = 1n): LogRecord => ({
@@ -42,9 +45,14 @@ async function twoNodes(
   planes.setMembers();
   const managers = new Set(['a']);
   const open = (self: string) => {
-    const { tunnels } = planes.get(self);
+    const { tunnels, clientTunnels } = planes.get(self);
     const server = new PeerServer({
-      gossip: { onTunnel: (handler) => tunnels.onTunnel(handler) },
+      gossip: {
+        onTunnel: (handler) => {
+          clientTunnels.onTunnel(handler);
+          return tunnels.onTunnel(handler);
+        },
+      },
       isManager: (id) => managers.has(id),
       managers: () => [{ address: `known-to-${self}`, port: 2377 }],
       readLog,
@@ -57,6 +65,7 @@ async function twoNodes(
           tunnelCount += 1;
           return tunnels.open(member, signal);
         },
+        openClientTunnel: (member, signal) => clientTunnels.open(member, signal),
       },
       self,
       readLog,
@@ -72,7 +81,7 @@ async function twoNodes(
 
 async function linesOf(client: PeerClient, node: string, tasks: string[], query = QUERY) {
   const lines: string[] = [];
-  for await (const item of itemsOf(client.logs(node, tasks, query, never))) {
+  for await (const item of itemsOf(client.openLogs(never)(node, tasks, query))) {
     lines.push(
       'record' in item ? `${item.taskId}: ${item.record.data}` : `${item.taskId}! ${item.failed}`,
     );
@@ -99,6 +108,83 @@ t.test('reads the same logs from another node as locally', async (t) => {
     numbers.map((_, i) => String(i)),
     'in order',
   );
+});
+
+async function* greetAndIdle(...[id, , signal]: Parameters<ReadTaskLog>) {
+  yield [record(`hello ${id}`)];
+  await new Promise((resolve) => signal.addEventListener('abort', resolve));
+}
+
+async function readFirst(blocks: AsyncIterable<readonly NodeLogItem[]>): Promise<string> {
+  const { value } = await itemsOf(blocks)[Symbol.asyncIterator]().next();
+  return value && 'record' in value ? String(value.record.data) : '';
+}
+
+t.test('a follower reads tasks that start later over its one tunnel', async (t) => {
+  const { a, planes } = await twoNodes(t, greetAndIdle);
+  const follower = new AbortController();
+  t.teardown(() => follower.abort());
+  const read = a.openLogs(follower.signal);
+  const ids = Array.from({ length: 200 }, (_, i) => `t${i}`);
+  const lines: string[] = [];
+  for (const id of ids) lines.push(await readFirst(read('b', [id], FOLLOW)));
+  t.strictSame(
+    lines,
+    ids.map((id) => `hello ${id}`),
+  );
+  t.equal(planes.get('a').stats().tunnels, 1);
+});
+
+t.test('a followed batch arrives whole and ends, also after an earlier one', async (t) => {
+  const { a } = await twoNodes(t, async function* () {
+    for (let i = 0; i < 20; i++) yield [record(`${i} ${'x'.repeat(100_000)}`, BigInt(i))];
+  });
+  const expected = await linesOf(a, 'a', ['t1']);
+  for (const _ of [1, 2]) t.ok((await linesOf(a, 'b', ['t1'], FOLLOW)).join() === expected.join());
+});
+
+t.test("followers take no tunnel from the agents' own requests", async (t) => {
+  const { a } = await twoNodes(t, greetAndIdle);
+  const followers = new AbortController();
+  t.teardown(() => followers.abort());
+  for (let i = 0; i < LOG_STREAMS_MAX; i++)
+    await readFirst(a.openLogs(followers.signal)('b', ['t1'], FOLLOW));
+  t.strictSame(await a.managers('b', never), [{ address: 'known-to-b', port: 2377 }]);
+});
+
+t.test('follows a node that has only the route for one batch', async (t) => {
+  const { a, planes } = await twoNodes(t);
+  const previous = createServer(({ url }, response) => {
+    if (url !== '/logs') return void response.writeHead(404).end();
+    const failed = 'this node has no log of task t2';
+    const block = [
+      { taskId: 't1', record: record('old') },
+      { taskId: 't2', failed },
+    ];
+    response.end(
+      encodeLogFrames(
+        block,
+        new Map([
+          ['t1', 0],
+          ['t2', 1],
+        ]),
+      ),
+    );
+  });
+  planes.get('b').clientTunnels.onTunnel((tunnel) => previous.emit('connection', tunnel));
+  const items = await Array.fromAsync(itemsOf(a.openLogs(never)('b', ['t1', 't2'], FOLLOW)));
+  t.match(items, [{ record: { data: Buffer.from('old') } }, { taskId: 't2', isAbsent: true }]);
+});
+
+t.test('tells a log that does not exist from one that cannot be read', async (t) => {
+  const { a } = await twoNodes(t, (id) => {
+    const code = id === 'pruned' ? 'RUNTIME_NOT_FOUND' : 'RUNTIME_UNAVAILABLE';
+    throw new RuntimeError({ code }, 'no');
+  });
+  t.strictSame(await Array.fromAsync(itemsOf(a.openLogs(never)('b', ['pruned', 'hung'], QUERY))), [
+    { taskId: 'pruned', failed: 'no', isAbsent: true },
+    { taskId: 'hung', failed: 'no' },
+  ]);
 });
 
 t.test('tells any member the managers that it knows', async (t) => {
@@ -136,7 +222,7 @@ t.test('stops following on the other node when the reader stops', async (t) => {
       end();
     }
   });
-  for await (const item of itemsOf(a.logs('b', ['t1'], { ...QUERY, follow: true }, never))) {
+  for await (const item of itemsOf(a.openLogs(never)('b', ['t1'], FOLLOW))) {
     t.match(item, { taskId: 't1' });
     break;
   }
@@ -148,9 +234,7 @@ t.test('throws when the other node disconnects', async (t) => {
     yield [record('first')];
     await new Promise((resolve) => signal.addEventListener('abort', resolve));
   });
-  const lines = itemsOf(a.logs('b', ['t1'], { ...QUERY, follow: true }, never))[
-    Symbol.asyncIterator
-  ]();
+  const lines = itemsOf(a.openLogs(never)('b', ['t1'], FOLLOW))[Symbol.asyncIterator]();
   t.match(await lines.next(), { done: false });
   const broken = t.rejects(lines.next());
   await planes.get('b').close();

@@ -4,6 +4,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import t from 'tap';
 import type { LogBlock, NodeLogItem } from '../../../src/agent/peers/log-merge.ts';
+import type { LogNode } from '../../../src/agent/tasks/missing-logs.ts';
 import { type TaskLogSources, taskLogs } from '../../../src/agent/tasks/task-logs.ts';
 import type { TaskLogQuery, TaskLogRecord } from '../../../src/api/index.ts';
 import type { TaskObject, TaskState } from '../../../src/model/service-model.ts';
@@ -14,16 +15,19 @@ interface TaskOptions {
   readonly node?: string;
   readonly state?: TaskState;
   readonly desired?: TaskState;
+  readonly site?: string;
 }
 
 function task(
   id: string,
-  { node, state = 'running', desired = 'running' }: TaskOptions,
+  { node, state = 'running', desired = 'running', site }: TaskOptions,
 ): TaskObject {
   return {
     id,
     serviceId: 's1',
     serviceName: 'web',
+    serviceLabels:
+      site === undefined ? {} : { 'shoal.fleet': 'shop', 'shoal.site': `site=${site}` },
     slot: 1,
     ...(node === undefined ? {} : { nodeId: node }),
     desiredState: desired,
@@ -57,8 +61,28 @@ class FakeNodes implements TaskLogSources {
     return this.all;
   }
 
-  hostnameOf(node: string): string | undefined {
-    return node === 'n3' ? 'paris' : undefined;
+  /** Nodes that are not listed are ready, and at no site. */
+  states: Record<string, { state?: string; site?: string; hasLeft?: true } | 'removed'> = {};
+
+  node(id: string): LogNode | undefined {
+    const known = this.states[id] ?? {};
+    if (known === 'removed') return undefined;
+    const { site = '', ...rest } = known;
+    const description = { hostname: id === 'n3' ? 'paris' : '' };
+    return {
+      state: 'ready',
+      spec: { labels: { site } },
+      description,
+      ...rest,
+    } as unknown as LogNode;
+  }
+
+  nodes(): readonly LogNode[] {
+    return Object.keys(this.states).flatMap((id) => this.node(id) ?? []);
+  }
+
+  openLogs() {
+    return this.#logs.bind(this);
   }
 
   onTasks(listener: () => void) {
@@ -68,7 +92,7 @@ class FakeNodes implements TaskLogSources {
     };
   }
 
-  logs(node: string, tasks: readonly string[], query: LogRange): AsyncIterable<LogBlock> {
+  #logs(node: string, tasks: readonly string[], query: LogRange): AsyncIterable<LogBlock> {
     this.requests.push({ node, tasks, query });
     const answer = this.#answers[node]?.shift();
     if (answer === undefined) throw new Error(`node ${node} cannot be reached`);
@@ -88,9 +112,13 @@ async function textsOf(
   count = Number.POSITIVE_INFINITY,
 ): Promise<string[]> {
   const texts: string[] = [];
-  for await (const record of itemsOf(taskLogs(sources, query, AbortSignal.timeout(20_000)))) {
-    texts.push(textOf(record));
-    if (texts.length >= count) break;
+  try {
+    for await (const record of itemsOf(taskLogs(sources, query, AbortSignal.timeout(20_000)))) {
+      texts.push(textOf(record));
+      if (texts.length >= count) break;
+    }
+  } catch (error) {
+    texts.push(`error: ${(error as Error).message}`);
   }
   return texts;
 }
@@ -120,21 +148,18 @@ t.test('sends one request per node, for the tasks that have run', async (t) => {
   t.match(nodes.requests[0]?.query, { tail: 5, sinceMs: 7, follow: false });
 });
 
-t.test('warns about an unreachable node', async (t) => {
+t.test('prints the rest, and then fails for an unreachable node', async (t) => {
   const nodes = new FakeNodes({ n1: [() => items(line('a', 1))] });
   nodes.all = [task('a', { node: 'n1' }), task('b', { node: 'n2' })];
   const texts = await textsOf(nodes, QUERY);
-  t.strictSame(texts.sort(), [
-    'a@1',
-    'warning: incomplete log of web.1.b: node n2 cannot be reached',
-  ]);
+  t.strictSame(texts, ['a@1', 'error: missing the log of web.1.b (node n2 cannot be reached)']);
 });
 
 t.test('names an unreachable node by its hostname', async (t) => {
   const nodes = new FakeNodes({});
   nodes.all = [task('a', { node: 'n3' })];
   t.strictSame(await textsOf(nodes, QUERY), [
-    'warning: incomplete log of web.1.a: node paris cannot be reached',
+    'error: missing the log of web.1.a (node paris cannot be reached)',
   ]);
 });
 
@@ -144,9 +169,54 @@ t.test('continues when the log of one task fails', async (t) => {
   });
   nodes.all = [task('a', { node: 'n1' }), task('b', { node: 'n1' })];
   t.strictSame(await textsOf(nodes, QUERY), [
-    'warning: incomplete log of web.1.a: no log driver',
     'b@1',
+    'error: missing the log of web.1.a (no log driver)',
   ]);
+});
+
+t.test('a log that no longer exists is missing only if it was asked for by name', async (t) => {
+  const open = () => {
+    const nodes = new FakeNodes({
+      n1: [() => items({ taskId: 'a', failed: 'pruned', isAbsent: true })],
+    });
+    nodes.states = { n2: 'removed', n3: { state: 'down', hasLeft: true } };
+    nodes.all = ['a', 'b', 'c'].map((id, i) => task(id, { node: `n${i + 1}`, state: 'failed' }));
+    return nodes;
+  };
+  t.strictSame(await textsOf(open(), QUERY), []);
+  t.strictSame(await textsOf(open(), { ...QUERY, taskId: 'any' }), [
+    'error: missing the log of web.1.a (pruned), web.1.b, web.1.c (its node has left the swarm)',
+  ]);
+});
+
+t.test("a fleet's offline site is named, and is no failure", async (t) => {
+  const nodes = new FakeNodes({});
+  nodes.all = [task('a', { node: 'n1', site: 'lyon' })];
+  nodes.states = { n1: { state: 'down', site: 'lyon' }, n2: { site: 'nice' } };
+  t.strictSame(await textsOf(nodes, QUERY), [
+    'warning: incomplete log of web.1.a: node n1 cannot be reached',
+  ]);
+  nodes.states['n2'] = { site: 'lyon' };
+  t.match(await textsOf(nodes, QUERY), [/^error: /], 'a site with another node is online');
+});
+
+t.test('a follower fails at its end, unless the lost node has returned', async (t) => {
+  const query = { taskId: 'a', stdout: true, stderr: true, follow: true };
+  const warning = 'warning: incomplete log of web.1.a: gone';
+  async function* breaking(): AsyncIterable<LogBlock> {
+    yield [line('a', 1)];
+    throw new Error('gone');
+  }
+  const lost = new FakeNodes({ n1: [breaking] });
+  lost.all = [task('a', { node: 'n1', state: 'shutdown', desired: 'shutdown' })];
+  t.strictSame(await textsOf(lost, query), [
+    'a@1',
+    warning,
+    'error: missing the log of web.1.a (gone)',
+  ]);
+  const back = new FakeNodes({ n1: [breaking, () => items(line('a', 2))] });
+  back.all = [task('a', { node: 'n1', state: 'failed' })];
+  t.strictSame(await textsOf(back, query), ['a@1', warning, 'a@2']);
 });
 
 t.test('follows new tasks from their first line', async (t) => {

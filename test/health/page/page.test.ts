@@ -69,12 +69,13 @@ t.test('the end of a log is bounded, whatever its node sends', async (t) => {
   const read = (...lines: (string | Buffer | Error)[]) =>
     readLogEnd(
       {
-        async *logs(_, [taskId = '']) {
-          for (const line of lines) {
-            if (line instanceof Error) throw line;
-            yield [{ taskId, record: { stream: 'stderr', atNs: 0n, data: Buffer.from(line) } }];
-          }
-        },
+        openLogs: () =>
+          async function* (_, [taskId = '']) {
+            for (const line of lines) {
+              if (line instanceof Error) throw line;
+              yield [{ taskId, record: { stream: 'stderr', atNs: 0n, data: Buffer.from(line) } }];
+            }
+          },
       },
       { id: 'task' as TaskId, nodeId: 'node' as NodeId },
     );

@@ -119,6 +119,41 @@ const property = async (t: Test, check: (source: Source, files: Line[][]) => Pro
   t.pass('holds');
 };
 
+t.test('a time skips most of a large log, also if the clock was set back', async (t) => {
+  const source = new Source(t);
+  const text = Buffer.alloc(200, 'x');
+  const fill = (fromMs: number) =>
+    Array.from(
+      { length: 10_000 },
+      (_, i): Line => ({ stream: 'stdout', atMs: fromMs + i, isWhole: true, text }),
+    );
+  const files = [fill(START_MS), fill(START_MS + 10_000), fill(START_MS + 20_000)];
+  const check = async (sinceMs: number, tail?: number) => {
+    const query = { stdout: true, stderr: true, follow: false, sinceMs, ...(tail && { tail }) };
+    const blocks = await Array.fromAsync(readLogs(source, query, never));
+    const wanted = files
+      .flat()
+      .filter(({ atMs }) => atMs >= sinceMs)
+      .slice(-(tail ?? Infinity));
+    t.equal(
+      blocks
+        .flat()
+        .map(({ atNs }) => atNs / 1_000_000n)
+        .join(),
+      wanted.map(({ atMs }) => atMs).join(),
+    );
+    return blocks.length;
+  };
+  source.write(1, files);
+  const all = await check(START_MS);
+  for (const ms of [9_999, 10_000, 15_000]) await check(START_MS + ms);
+  for (const tail of [undefined, 3, 100])
+    t.ok((await check(START_MS + 29_990, tail)) < all / 10, 'blocks read');
+  files.push(fill(START_MS - 50_000));
+  source.write(1, files);
+  await check(START_MS + 25_000);
+});
+
 t.test('property: reads the records of all files in order', async (t) => {
   await property(t, async (source, files) => {
     t.strictSame(await read(source), files.flat().map(expected));

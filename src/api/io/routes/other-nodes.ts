@@ -12,7 +12,8 @@ export const PEER_ROLE_HEADER = 'shoal-peer-role';
 export interface SwarmNodes {
   /** Known to workers too, and without a quorum. @throws SwarmError outside a swarm. */
   list(): readonly { readonly id: string; readonly hostname: string; readonly isSelf: boolean }[];
-  upstream(nodeId: string): Upstream;
+  /** @param user `client` for a request that lasts as long as a client of the API wants. */
+  upstream(nodeId: string, user?: 'agent' | 'client'): Upstream;
 }
 
 export const OTHER_NODE_PATH = '/shoal/v1/nodes/:node/*';
@@ -37,7 +38,7 @@ export function otherNodeRoutes(
       async serve(request, response) {
         request.url = url;
         if (node.isSelf) return serveHere(request, response);
-        const upstream = { ...nodes.upstream(node.id), name: `node ${node.hostname}` };
+        const upstream = { ...nodes.upstream(node.id, 'client'), name: `node ${node.hostname}` };
         await forward(upstream, request, response);
       },
     };

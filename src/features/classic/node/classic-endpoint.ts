@@ -108,7 +108,7 @@ function classicBackend(
     upstream: (id) =>
       id === node.active?.identity.nodeId
         ? localUpstream(config)
-        : nodeUpstream(node, id, ENGINE_PREFIX),
+        : nodeUpstream(node, id, ENGINE_PREFIX, 'client'),
     isFirst: () => {
       const { nodeId } = node.manager.group.identity;
       return (

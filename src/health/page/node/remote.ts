@@ -49,7 +49,7 @@ export async function askLoad(upstream: Upstream): Promise<NodeUsageView | undef
 
 /** Resolves to the last lines of both streams, or to the reason why they cannot be read. */
 export async function readLogEnd(
-  peers: Pick<PeerClient, 'logs'>,
+  peers: Pick<PeerClient, 'openLogs'>,
   { id, nodeId }: Pick<TaskObject, 'id' | 'nodeId'>,
 ): Promise<readonly string[] | Error> {
   const query = { stdout: true, stderr: true, follow: false, tail: LOG_LINES_MAX };
@@ -57,7 +57,7 @@ export async function readLogEnd(
   const silence = new Error('its node does not answer');
   const lines: string[] = [];
   try {
-    for await (const block of peers.logs(nodeId ?? '', [id], query, signal))
+    for await (const block of peers.openLogs(signal)(nodeId ?? '', [id], query))
       for (const item of block) {
         if ('failed' in item) return new Error(item.failed.slice(0, LINE_BYTES_MAX));
         if (lines.push(decodeLine(item.record.data)) > LOG_LINES_MAX) lines.shift();

@@ -1,12 +1,14 @@
 import { watch } from 'node:fs';
 import { type FileHandle, open, readdir, stat } from 'node:fs/promises';
 import type { LogRange, LogRecord } from '../../core/runtime.ts';
-import { parseLogRecord } from '../wire/log-record.ts';
+import { parseLogRecord, readRecordTime } from '../wire/log-record.ts';
 import { logNumbers } from './task-directory.ts';
 
 const CHUNK_BYTES = 65_536;
 /** Longest line of a log file; longer ones are corrupt. */
 const LINE_BYTES_MAX = 16_384 + 64;
+/** Distance and size of the samples with which `sinceOf` finds a time. */
+const SAMPLE = { strideBytes: 262_144, bytes: 4_096 };
 const NEWLINE = 10;
 /** Interval of checks for new records if inotify is not available. */
 const POLL_MS = 500;
@@ -68,18 +70,47 @@ async function openLog(folder: string, file: number): Promise<FileHandle | undef
 
 async function startOf(folder: string, query: LogRange): Promise<Position> {
   const files = await fileNumbers(folder);
-  const first = { file: files[0] ?? 1, offset: 0 };
+  if (query.tail !== undefined && query.tail <= 0) return await endOf(folder, files);
+  const first = await sinceOf(folder, files, query.sinceMs);
   if (query.tail === undefined) return first;
   let missing = query.tail;
-  if (missing <= 0) return await endOf(folder, files);
-  for (const file of files.reverse()) {
+  for (const file of files.filter((one) => one >= first.file).reverse()) {
     await using handle = await openLog(folder, file);
     if (handle === undefined) break;
-    const found = await tailOf(handle, missing, query);
+    const found = await tailOf(handle, missing, query, file === first.file ? first.offset : 0);
     if (found.offset !== undefined) return { file, offset: found.offset };
     missing -= found.count;
   }
   return first;
+}
+
+/**
+ * Returns the start of a line shortly before the first record of a time. It takes samples from the oldest file on,
+ * because a clock that was set back would mislead a binary search.
+ */
+async function sinceOf(
+  folder: string,
+  files: readonly number[],
+  sinceMs: number | undefined,
+): Promise<Position> {
+  let before: Position = { file: files[0] ?? 1, offset: 0 };
+  if (sinceMs === undefined) return before;
+  const sample = Buffer.alloc(SAMPLE.bytes);
+  for (const file of files) {
+    await using handle = await openLog(folder, file);
+    const { size = 0 } = (await handle?.stat()) ?? {};
+    for (let offset = 0; handle && offset < size; offset += SAMPLE.strideBytes) {
+      const { bytesRead } = await handle.read(sample, 0, SAMPLE.bytes, offset);
+      const text = sample.subarray(0, bytesRead);
+      const at = offset === 0 ? 0 : text.indexOf(NEWLINE) + 1;
+      const atNs = offset > 0 && at === 0 ? undefined : readRecordTime(text, at);
+      if (atNs === undefined) continue;
+      if (atNs >= nanoseconds(sinceMs)) return before;
+      // A small log is read whole.
+      if (offset > 0) before = { file, offset: offset + at };
+    }
+  }
+  return before;
 }
 
 async function endOf(folder: string, files: readonly number[]): Promise<Position> {
@@ -88,16 +119,17 @@ async function endOf(folder: string, files: readonly number[]): Promise<Position
   return { file, offset: stats?.size ?? 0 };
 }
 
-/** Searches backwards for the start of the last `missing` records; uses memory for one chunk and one line. */
+/** Searches backwards to about `floor` for the start of the last `missing` records; uses memory for one chunk and one line. */
 async function tailOf(
   handle: FileHandle,
   missing: number,
   query: LogRange,
+  floor: number,
 ): Promise<{ readonly offset?: number; readonly count: number }> {
   let end = (await handle.stat()).size;
   let rest: Buffer = Buffer.alloc(0);
   let count = 0;
-  while (end > 0) {
+  while (end > floor) {
     const start = Math.max(0, end - CHUNK_BYTES);
     const chunk = Buffer.alloc(end - start);
     const { bytesRead } = await handle.read(chunk, 0, chunk.length, start);

@@ -14,6 +14,13 @@ const TIMESTAMP_BYTES = 30;
 const HEADER_BYTES = '2026-11-27T01:59:00.123456789Z stdout F '.length;
 const NEWLINE = 10;
 
+const parseHeader = (header: string) =>
+  HEADER.test(header) ? parseNanos(header.slice(0, TIMESTAMP_BYTES)) : undefined;
+
+/** Returns the time of the line that begins at `start`, whose end may be missing. */
+export const readRecordTime = (bytes: Buffer, start: number): bigint | undefined =>
+  parseHeader(bytes.toString('latin1', start, start + HEADER_BYTES));
+
 /**
  * Parses the line from `start` to `end`, which includes its newline. The record's data is a view of `bytes`.
  *
@@ -26,7 +33,7 @@ export function parseLogRecord(
 ): LogRecord | undefined {
   if (end - start <= HEADER_BYTES || bytes[end - 1] !== NEWLINE) return undefined;
   const header = bytes.toString('latin1', start, start + HEADER_BYTES);
-  const atNs = HEADER.test(header) ? parseNanos(header.slice(0, TIMESTAMP_BYTES)) : undefined;
+  const atNs = parseHeader(header);
   if (atNs === undefined) return undefined;
   return {
     stream: header.startsWith(' stderr', TIMESTAMP_BYTES) ? 'stderr' : 'stdout',
