@@ -73,6 +73,7 @@ t.test('devices in a lab', { skip, timeout: 240_000 }, async (t) => {
     });
   const serviceOf = (image: string, words: string, keys: object) => ({
     image,
+    user: '0',
     volumes: [`${out}:${out}`],
     environment: { TASK: '{{.Task.ID}}' },
     stop_signal: 'KILL',

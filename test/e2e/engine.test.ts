@@ -201,7 +201,7 @@ t.test(
     await t.test('engine tasks and host tasks get host ports and generic resources', async (t) => {
       const options = [
         ...['--publish', 'mode=host,target=80', '--generic-resource', 'gpu=1'],
-        ...['--stop-grace-period', '1s'],
+        ...['--stop-grace-period', '1s', '--user', '0'],
       ];
       const web = join(dir, 'w');
       const serve = `mkdir -p ${web}; echo $DOCKER_RESOURCE_GPU > ${web}/index.html`;

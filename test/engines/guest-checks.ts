@@ -44,7 +44,7 @@ const checkHost: Check = async (t, { sh }) => {
 function checkLimits(name: string, image: string): Check {
   return async (t, guest, suite) => {
     await suite.sh(`shoal service create -d --name ${name} --constraint node.hostname==${guest.name} \\
-      --restart-condition none ${LIMITS} ${image} sh -c '${GLUTTON}'`);
+      --restart-condition none ${LIMITS} --user 0 ${image} sh -c '${GLUTTON}'`);
     t.teardown(() => suite.sh(`shoal service rm ${name}`));
     const usage = await until('top shows the memory of the task', GUEST_TIMEOUT_MS, async () => {
       const tasks: Load['tasks'] = JSON.parse(await suite.sh('shoal top tasks --json'));
