@@ -1,6 +1,5 @@
 /** Opens connections to outside servers, directly or through an HTTP proxy. Nodes use `dialPeer` instead. */
-import { once } from 'node:events';
-import { type IncomingMessage, request } from 'node:http';
+import { on } from 'node:events';
 import { isIP, type Socket } from 'node:net';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import { errorCode } from '../error.ts';
@@ -8,6 +7,7 @@ import { formatHostPort, type HostPort } from '../host-port.ts';
 import { addressOf, describeProxyStatus, type HttpProxy, ProxyError } from '../proxy-variables.ts';
 import { awaitOpen, dialHost } from './dial-host.ts';
 
+const HEAD_BYTES_MAX = 16_384;
 const NO_TLS = 'does not use TLS: write its URL with http://';
 const FAILURES: Readonly<Record<string, string>> = {
   ECONNREFUSED: 'refused the connection',
@@ -30,15 +30,13 @@ export async function dialOutbound(
 ): Promise<Socket> {
   if (proxy === undefined) return dialHost(remote, signal);
   const socket = await dialProxy(proxy, signal);
-  const path = formatHostPort(remote);
+  const target = formatHostPort(remote);
+  const headers = Object.entries({ host: target, ...loginHeaders(proxy) });
   try {
-    const headers = { host: path, ...loginHeaders(proxy) };
-    const tunnel = request({ method: 'CONNECT', path, headers, createConnection: () => socket });
-    tunnel.on('error', () => {}).removeHeader('connection');
-    const opened = await once(tunnel.end(), 'connect', { signal });
-    const [{ statusCode: status = 0 }, , head] = opened as [IncomingMessage, Socket, Buffer];
+    const lines = [`CONNECT ${target} HTTP/1.1`, ...headers.map((pair) => pair.join(': '))];
+    socket.write(`${lines.join('\r\n')}\r\n\r\n`);
+    const status = await readStatus(socket, signal);
     if (status < 200 || status >= 300) throw describeProxyStatus(proxy, status);
-    socket.unshift(head);
     return socket;
   } catch (error) {
     socket.destroy();
@@ -46,6 +44,22 @@ export async function dialOutbound(
     if (error instanceof ProxyError) throw error;
     throw new ProxyError(proxy, 'opened no tunnel: check that it is an HTTP proxy');
   }
+}
+
+/** Reads the head of a response, and leaves what follows it in the socket. */
+async function readStatus(socket: Socket, signal: AbortSignal): Promise<number> {
+  let bytes = Buffer.alloc(0);
+  for await (const _ of on(socket, 'readable', { signal, close: ['end', 'close'] })) {
+    for (let chunk = socket.read(); chunk !== null; chunk = socket.read())
+      bytes = Buffer.concat([bytes, chunk]);
+    const end = bytes.indexOf('\r\n\r\n');
+    if (end < 0 && bytes.length < HEAD_BYTES_MAX) continue;
+    const [, status] = /^HTTP\/1\.\d (\d{3})\b/.exec(bytes.toString('latin1', 0, 13)) ?? [];
+    if (end < 0 || status === undefined) break;
+    socket.unshift(bytes.subarray(end + 4));
+    return Number(status);
+  }
+  throw new Error('no HTTP response');
 }
 
 /** Connects to the proxy itself. Errors do not repeat Node's messages, which contain the proxy's host. */

@@ -2,10 +2,12 @@
 import http, { type IncomingHttpHeaders, type IncomingMessage } from 'node:http';
 import https, { type RequestOptions } from 'node:https';
 import { connect, type Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
 import { addressOf, type HttpProxy } from '../proxy-variables.ts';
 import { abortWith, onAbort, ScopedAbortController } from './abort-with.ts';
 import { ROUND_TRIP_MS_MAX } from './dial-host.ts';
 import { dialOutbound, dialProxy, loginHeaders } from './dial-outbound.ts';
+import { PendingSocket } from './pending-socket.ts';
 
 /** The time limit of a small request to the internet: twice what it needs on the slowest link. */
 export const INTERNET_REQUEST_MS = 15 * ROUND_TRIP_MS_MAX;
@@ -85,11 +87,21 @@ const abortError = (cause: unknown) =>
     code: 'ABORT_ERR',
   });
 
-/** Returns an agent for one request on an open connection. The agent derives the TLS options from the request. */
+/**
+ * Returns an agent for one request on an open connection. The agent derives the TLS options from the request.
+ *
+ * Node drops a socket that has unread bytes when a request takes it. With TLS these may be the server's handshake or
+ * session tickets, which arrive at any time, so Node gets a stream in front of such a socket.
+ */
 function createAgent(socket: Socket, hasTls: boolean): http.Agent {
   const agent = hasTls ? new https.Agent() : new http.Agent();
   const create = agent.createConnection.bind(agent);
-  agent.createConnection = (options) => (hasTls ? create({ ...options, ...{ socket } }) : socket);
+  agent.createConnection = (options) => {
+    const top = hasTls ? create({ ...options, ...{ socket } }) : socket;
+    return top instanceof TLSSocket
+      ? new PendingSocket(Promise.resolve(top.on('error', () => {})))
+      : top;
+  };
   return agent;
 }
 
@@ -108,6 +120,8 @@ function readResponse<Result>(
     request.on('error', fail).on('close', onClose);
     request.on('response', (response) => {
       request.off('close', onClose);
+      const { socket } = response;
+      response.once('end', () => socket.destroy());
       // Reading the body reports its errors.
       Promise.try(
         read,

@@ -3,6 +3,7 @@
 import { request } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { attempt } from '../../base/attempt.ts';
+import { PendingSocket } from '../../base/io/pending-socket.ts';
 import { quoteWords } from '../../base/shell-words.ts';
 import {
   addressOfContext,
@@ -14,7 +15,6 @@ import {
 } from '../client/address.ts';
 import { AgentClient } from '../client/agent-client.ts';
 import { CONNECT_MS_MAX, createDialer, isAgent } from '../client/dialer.ts';
-import { PendingSocket } from '../client/pending-socket.ts';
 import { joinSession, SshConnection } from '../client/ssh.ts';
 import type { SshDestination } from '../client/ssh-words.ts';
 import { usage } from '../error.ts';

@@ -1,15 +1,22 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { createServer, type RequestListener, setGlobalProxyFromEnv } from 'node:http';
+import { text } from 'node:stream/consumers';
+import { setTimeout as delay } from 'node:timers/promises';
+import { Worker } from 'node:worker_threads';
 import t, { type Test } from 'tap';
+import { dialOutbound } from '../../../src/base/io/dial-outbound.ts';
 import { downloadFile } from '../../../src/base/io/download.ts';
 import { asText, sendRequest } from '../../../src/base/io/http-request.ts';
 import { findProxy } from '../../../src/base/proxy-variables.ts';
+import { issue } from '../../support/certificates.ts';
 import {
   listenOnLoopback,
   setProxyVariables,
   startForwardProxy,
   stubLookups,
 } from '../../support/forward-proxy.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const PATIENT = { timeoutMs: 30_000 };
 
@@ -43,6 +50,41 @@ t.test('a request ends, whatever the server does', async (t) => {
       sendRequest(`${url}/${path}`, { timeoutMs: 100 }, asText(9)),
       /no response within/,
     );
+});
+
+t.test(
+  "a server's handshake may arrive before the request",
+  { skip: skipUnless('openssl') },
+  async (t) => {
+    const { certificate: cert, key } = issue(t.testdir(), 'server', { names: ['a.test'] });
+    const source = `const { parentPort, workerData } = require('node:worker_threads');
+    const server = require('node:https').createServer(workerData, (_, response) => response.end('ok'));
+    server.listen(0, '127.0.0.1', () => parentPort.postMessage(server.address().port));`;
+    const server = new Worker(source, { eval: true, workerData: { cert, key } });
+    t.teardown(() => server.terminate());
+    const [port] = await once(server, 'message');
+    // This thread stalls after its ClientHello, as on a busy host.
+    const stall = () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500);
+    subscribe('http.client.request.created', stall);
+    t.teardown(() => unsubscribe('http.client.request.created', stall));
+    const request = { ...PATIENT, ca: cert, servername: 'a.test' };
+    t.equal((await sendRequest(`https://127.0.0.1:${port}`, request, asText(9))).text, 'ok');
+  },
+);
+
+t.test('a tunnel takes a split head, and refuses other protocols', async (t) => {
+  const { proxy } = await serve(t, () => {});
+  const open = (...parts: string[]) => {
+    proxy.server.removeAllListeners('connect').on('connect', async (_, socket) => {
+      for (const part of parts) await delay(20, socket.on('error', () => {}).write(part));
+      socket.end();
+    });
+    const through = findProxy(new URL('https://a.test'), { HTTPS_PROXY: proxy.url });
+    return dialOutbound({ address: 'a.test', port: 443 }, through, new AbortController().signal);
+  };
+  t.equal(await text(await open('HTTP/1.0 20', '0 OK\r\n\r', '\nearly', ' bytes')), 'early bytes');
+  for (const reply of ['', 'SSH-2.0\r\n\r\n', `HTTP/1.1 200 ${'a'.repeat(20_000)}`])
+    await t.rejects(open(reply), { message: /opened no tunnel/ });
 });
 
 t.test('a tunnel that never opens is closed at the time limit', async (t) => {
