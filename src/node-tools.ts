@@ -43,7 +43,6 @@ function openTools(agent: ToolContext): OpenTools {
       startCondition: runtimes.condition,
       limitProblems: agent.limitProblems,
       features,
-      labels: () => facts.labels,
     },
     () => import('./features/problems.ts'),
   );

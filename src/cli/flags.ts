@@ -63,8 +63,23 @@ export type FlagValues<Table extends readonly Flag[]> = SocketFlags & {
       : boolean;
 } & Readonly<Record<KeyOf<Extract<Table[number], readonly [string, string, string]>[0]>, string>>;
 
+/** Throws a usage error if a key has two values, because one of them would have no effect. */
+export function uniqueEntries(
+  entries: Iterable<readonly [string, string]>,
+): Record<string, string> {
+  const values = new Map<string, string>();
+  for (const [key, value] of entries) {
+    const first = values.getOrInsert(key, value);
+    if (first !== value)
+      throw usage(
+        `${key} is given twice, as '${first}' and '${value}': give it once; a list has commas between its items`,
+      );
+  }
+  return Object.fromEntries(values);
+}
+
 export function mappingOf(values: readonly string[] | undefined): Record<string, string> {
-  return Object.fromEntries((values ?? []).map((one) => splitPair(one, '')));
+  return uniqueEntries((values ?? []).map((one) => splitPair(one, '')));
 }
 
 export const LABEL_ADD_FLAG = repeatable('--label-add <key=value>', 'add or update a label');

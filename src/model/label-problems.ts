@@ -1,3 +1,4 @@
+/** Finds the `shoal.*` labels that have no effect. The API refuses new ones, and the status lists those that are stored. */
 import { isSlipOf, nearestWord } from '../base/nearest-word.ts';
 import { DSCP_OPTION } from './dscp.ts';
 import {
@@ -16,11 +17,13 @@ import type { Labels } from './swarm-model.ts';
 const PREFIX = 'shoal.';
 const SUFFIXES = LABEL_NAMES.map((name) => name.slice(PREFIX.length));
 
-/** With `QUOTED_CHARS_MAX` this keeps the warnings within the 16 KiB of headers that Node.js accepts. */
-const WARNINGS_MAX = 10;
+export const DESCRIBED_MISTAKES_MAX = 10;
 const QUOTED_CHARS_MAX = 80;
 
-const PLACES: Readonly<Record<LabelScope, string>> = {
+/** No label has an effect on a volume, but a compose file can put one there. */
+type Place = LabelScope | 'volume';
+
+const PLACES: Readonly<Record<Place, string>> = {
   service: 'a service',
   container: 'a container',
   node: 'a node',
@@ -29,29 +32,72 @@ const PLACES: Readonly<Record<LabelScope, string>> = {
   network: 'a network',
   secret: 'a secret',
   config: 'a config',
+  volume: 'a volume',
 };
+
+/** Other programs have these names for what the labels do. */
+const SYNONYMS: readonly (readonly [RegExp, LabelName])[] = [
+  [/auth|passw/i, 'shoal.http.auth'],
+  [/allow|whitelist/i, 'shoal.allow-from'],
+  [/cron/i, 'shoal.schedule'],
+];
+
+export interface LabelMistake {
+  /**
+   * - `unread`: the name is unknown, or belongs on another object.
+   * - `invalid`: the value is.
+   * - `defeated`: the service exposes what the label should protect, in a way that the label does not cover.
+   * - `idle`: the service has nothing to which the label applies.
+   */
+  readonly kind: 'unread' | 'invalid' | 'defeated' | 'idle';
+  readonly scope: Place;
+  readonly key: string;
+  readonly value: string;
+  /** States the cause and the remedy. The search for a similar name is slow, so it runs on demand. */
+  describe(): string;
+}
+
+export function listLabelMistakes(scope: Place, labels: Labels): LabelMistake[] {
+  const isRead = (key: string) => isLabelName(key) && belongsOn(scope, key);
+  const unread = Object.entries(labels)
+    .filter(([key]) => suffixOf(key) !== undefined && !isRead(key))
+    .map(([key, value]): LabelMistake => {
+      return { kind: 'unread', scope, key, value, describe: () => describeUnread(scope, key) };
+    });
+  const invalid = invalidLabels(labels)
+    .filter(isRead)
+    .map((key): LabelMistake => {
+      const value = labels[key] ?? '';
+      return { kind: 'invalid', scope, key, value, describe: () => describeInvalid(key, value) };
+    });
+  return [...unread, ...invalid];
+}
+
+export const labelWarnings = (scope: LabelScope, labels: Labels): string[] =>
+  listLabelMistakes(scope, labels).map((one) => one.describe());
+
+/** Returns `undefined` for an empty list. */
+export function describeMistakes(
+  mistakes: readonly Pick<LabelMistake, 'describe'>[],
+): string | undefined {
+  const texts = mistakes.slice(0, DESCRIBED_MISTAKES_MAX).map((one) => one.describe());
+  const omitted = mistakes.length - texts.length;
+  return [...texts, ...(omitted > 0 ? [`and ${omitted} more`] : [])].join('; ') || undefined;
+}
 
 /**
  * Returns why an object with these labels is refused; `undefined` if it is not.
  *
- * @param stored The object's labels so far. An invalid value may stay, because it can predate the label's meaning.
+ * @param stored The object's labels so far. Their mistakes may stay, so that no old label blocks a repair.
  */
 export function labelRefusal(
   scope: LabelScope,
   labels: Labels,
   stored: Labels = {},
 ): string | undefined {
-  const name = invalidLabels(labels).find(
-    (one) => find(one).refusedOn?.includes(scope) && labels[one] !== stored[one],
+  return describeMistakes(
+    listLabelMistakes(scope, labels).filter(({ key, value }) => stored[key] !== value),
   );
-  return name && describeInvalid(name, labels[name] ?? '');
-}
-
-/** Returns a sentence for each invalid value among the labels that have an effect in `scope`. */
-export function invalidLabelWarnings(scope: LabelScope, labels: Labels): string[] {
-  return invalidLabels(labels)
-    .filter((name) => find(name).scopes.includes(scope))
-    .map((name) => describeInvalid(name, labels[name] ?? '', quote));
 }
 
 /** Returns a sentence for each valid value that is easily misunderstood. It takes effect, so it is no lasting problem. */
@@ -61,22 +107,6 @@ export function labelCaveats(labels: Labels): string[] {
     const caveat = text && syntax.findCaveat && syntax.parse(text) && syntax.findCaveat(text);
     return caveat ? `label ${name}: ${caveat}` : [];
   });
-}
-
-/** Returns a sentence for each `shoal.*` label that is unknown, misplaced or invalid, up to a limit. */
-export function labelWarnings(scope: LabelScope, labels: Labels): string[] {
-  const ineffective = Object.keys(labels).filter(
-    (key) => suffixOf(key) !== undefined && !(isLabelName(key) && find(key).scopes.includes(scope)),
-  );
-  const invalid = invalidLabelWarnings(scope, labels);
-  const warnings = [
-    ...ineffective.slice(0, WARNINGS_MAX).map((key) => describeIneffective(scope, key)),
-    ...invalid,
-  ].slice(0, WARNINGS_MAX);
-  const omitted = ineffective.length + invalid.length - warnings.length;
-  return omitted === 0
-    ? warnings
-    : [...warnings, `further shoal.* labels without effect: ${omitted}`];
 }
 
 /**
@@ -94,12 +124,11 @@ export function bindWarnings(labels: Labels, own: readonly string[]): string[] {
   ];
 }
 
-/** Returns the label that a key is, or that it probably means. */
-export function findMeantLabel(key: string): LabelName | undefined {
-  if (isLabelName(key)) return key;
-  const suffix = suffixOf(key);
-  const nearest = suffix === undefined ? undefined : nearestWord(suffix, SUFFIXES);
-  return nearest === undefined ? undefined : (`${PREFIX}${nearest}` as LabelName);
+/** Returns the label that an unknown key probably means. */
+function findMeantLabel(key: string): LabelName | undefined {
+  const nearest = nearestWord(suffixOf(key) ?? '', SUFFIXES);
+  if (nearest !== undefined) return `${PREFIX}${nearest}` as LabelName;
+  return SYNONYMS.find(([pattern]) => pattern.test(key))?.[1];
 }
 
 /**
@@ -116,42 +145,43 @@ function suffixOf(key: string): string | undefined {
 }
 
 const find = (name: LabelName): Label => LABELS[name];
+const belongsOn = (place: Place, name: LabelName) => find(name).scopes.some((one) => one === place);
 
-function describeInvalid(name: LabelName, text: string, show = (all: string) => all): string {
-  const { refusedOn, ifInvalid, syntax } = find(name);
+function describeInvalid(name: LabelName, text: string): string {
+  const { syntax } = find(name);
   const ambiguity = syntax.findAmbiguity?.(text.trim());
-  if (ambiguity !== undefined) return `label ${name}=${show(text)} is ambiguous: ${ambiguity}`;
+  if (ambiguity !== undefined) return `label ${name}=${quote(text)} is ambiguous: ${ambiguity}`;
   const reason = syntax.explain?.(text.trim());
   if (reason !== undefined) return `label ${name} is not valid: ${reason}`;
-  const verdict =
-    refusedOn === undefined && ifInvalid === undefined ? 'is ignored' : 'is not valid';
-  return `label ${name}=${show(text)} ${verdict}: it must be ${syntax.wanted}`;
+  return `label ${name}=${quote(text)} is not valid: it must be ${syntax.wanted}`;
 }
 
-function describeIneffective(scope: LabelScope, key: string): string {
+function describeUnread(scope: Place, key: string): string {
   if (isLabelName(key))
     return `label ${key} has no effect on ${PLACES[scope]}: ${describePlace(scope, key)}`;
   if (key === MULTICAST_OPTION || key === DSCP_OPTION)
     return `label ${key} has no effect: it is an option of a network, so set it with '--opt' or under 'driver_opts' in a compose file`;
-  const unknown = `label ${quote(key)} is unknown and has no effect`;
+  const unknown = `label ${quote(key)} is unknown`;
   const nearest = findMeantLabel(key);
   if (nearest === undefined)
     return `${unknown}: remove it, or give it another prefix than ${PREFIX}`;
-  const { help, scopes } = find(nearest);
+  const { help } = find(nearest);
   const question = `${unknown}: did you mean ${nearest} (${help})?`;
-  return scopes.includes(scope) ? question : `${question} If so, ${describePlace(scope, nearest)}`;
+  return belongsOn(scope, nearest)
+    ? question
+    : `${question} If so, ${describePlace(scope, nearest)}`;
 }
 
-function describePlace(scope: LabelScope, name: LabelName): string {
+function describePlace(scope: Place, name: LabelName): string {
   const { scopes } = find(name);
-  if (scope === 'container' && scopes.includes('service'))
+  if ((scope === 'container' || scope === 'volume') && scopes.includes('service'))
     return "set it on the service, with '--label' or under 'deploy.labels' in a compose file";
   if (scope === 'service' && scopes.includes('container'))
     return "set it on the container, with '--container-label' or under 'labels' in a compose file";
   return `set it on ${scopes.map((one) => PLACES[one]).join(' or ')}`;
 }
 
-/** The docker CLI prints warnings as they are, and a header cannot hold half a surrogate pair. */
+/** The docker CLI prints messages as they are, so control characters must not reach it. */
 export function quote(text: string): string {
   const start = text.slice(0, QUOTED_CHARS_MAX).replace(/[^\x20-\x7e]/g, '?');
   return text.length > QUOTED_CHARS_MAX ? `${start}…` : start;

@@ -1,11 +1,12 @@
-/** The driver options of an overlay network. Unknown ones are stored and ignored, as in Docker, but produce a warning. */
+/** The driver options of an overlay network. */
+import { listChoices, listSome } from '../base/list-some.ts';
 import { nearestWord } from '../base/nearest-word.ts';
 import { DSCP_OPTION } from './dscp.ts';
 import { readEncryption } from './encryption.ts';
-import { quote } from './label-problems.ts';
+import { describeMistakes, quote } from './label-problems.ts';
 import { isLabelName } from './labels.ts';
 import { MULTICAST_OPTION } from './multicast-limit.ts';
-import type { NetworkObject } from './swarm-model.ts';
+import type { Labels, NetworkObject } from './swarm-model.ts';
 
 export const OPTION_MTU = 'com.docker.network.driver.mtu';
 export const OPTION_VNI_LIST = 'com.docker.network.driver.overlay.vxlanid_list';
@@ -14,6 +15,20 @@ export const OPTION_ENCRYPTED = 'encrypted';
 const OPTIONS = [OPTION_ENCRYPTED, OPTION_MTU, OPTION_VNI_LIST, MULTICAST_OPTION, DSCP_OPTION];
 /** Comparing a key with the known names is slow, so only this many unknown options are examined. */
 const EXAMINED_MAX = 16;
+
+/** Compose files that also run on a bridge have these options, which Docker's overlays ignore too. */
+const DOCKER_PREFIX = 'com.docker.network.';
+const BRIDGE_PREFIX = `${DOCKER_PREFIX}bridge.`;
+
+/** The options of a bridge that restrict it, each with the values that do not, and with what restricts an overlay. */
+const BRIDGE_RESTRICTIONS = new Map<string, readonly [RegExp, string]>([
+  [`${BRIDGE_PREFIX}enable_icc`, [/^(?:1|t|true)$/i, 'set the label shoal.policy=enforce']],
+  [`${BRIDGE_PREFIX}enable_ip_masquerade`, [/^(?:1|t|true)$/i, 'make the network internal']],
+  [
+    `${BRIDGE_PREFIX}host_binding_ipv4`,
+    [/^(?:0\.0\.0\.0|::)$/, 'set the label shoal.bind on its services'],
+  ],
+]);
 
 const lastPart = (key: string) => key.slice(key.lastIndexOf('.') + 1);
 
@@ -24,37 +39,53 @@ function findMeantOption(key: string): string | undefined {
   return OPTIONS.find((option) => lastPart(option) === nearest);
 }
 
-const listUnknown = ({ spec }: NetworkObject) =>
-  Object.keys(spec.driverOptions).filter((key) => !OPTIONS.includes(key));
+const listUnknown = (options: Labels) =>
+  Object.keys(options).filter((key) => !OPTIONS.includes(key));
 
 /** Returns the unknown option that was probably meant to encrypt this network, unless it is encrypted anyway. */
 export function findMisspelledEncryption(network: NetworkObject): string | undefined {
   if (readEncryption(network) !== 'off' || OPTION_ENCRYPTED in network.spec.driverOptions)
     return undefined;
-  return listUnknown(network)
+  return listUnknown(network.spec.driverOptions)
     .slice(0, EXAMINED_MAX)
     .find((key) => findMeantOption(key) === OPTION_ENCRYPTED);
 }
 
-function suggest(key: string): string {
-  if (isLabelName(key)) return "it is a label, so set it with '--label' or under 'labels'";
-  const meant = findMeantOption(key);
-  return meant === undefined ? 'omit it' : `did you mean ${meant}?`;
+function isHarmless(key: string, value: string): boolean {
+  const [unrestricted] = BRIDGE_RESTRICTIONS.get(key) ?? [];
+  if (unrestricted !== undefined) return unrestricted.test(value);
+  return key.startsWith(DOCKER_PREFIX) && !/intern/i.test(key) && !findMeantOption(key);
 }
 
-/** Returns a sentence for each unknown option, up to a limit. */
-export function optionWarnings(network: NetworkObject): string[] {
-  const unknown = listUnknown(network);
-  const misspelled = findMisspelledEncryption(network);
-  const warnings = unknown
-    .slice(0, EXAMINED_MAX)
-    .map((key) =>
-      key === misspelled
-        ? `option ${quote(key)} is unknown, so the network is NOT encrypted: did you mean ${OPTION_ENCRYPTED}? To encrypt it now, run 'shoal swarm update --encrypt-network ${network.spec.name}'`
-        : `option ${quote(key)} is unknown and has no effect: ${suggest(key)}`,
-    );
-  const omitted = unknown.length - warnings.length;
-  return omitted === 0 ? warnings : [...warnings, `further options without effect: ${omitted}`];
+function describeOption(key: string): string {
+  const [, remedy] = BRIDGE_RESTRICTIONS.get(key) ?? [];
+  if (remedy !== undefined) return `option ${key} restricts only a bridge: ${remedy} instead`;
+  const unknown = `option ${quote(key)} is unknown`;
+  if (isLabelName(key))
+    return `${unknown}: it is a label, so set it with '--label' or under 'labels'`;
+  if (/intern/i.test(key)) return `${unknown}: did you mean '--internal', or 'internal: true'?`;
+  const meant = findMeantOption(key);
+  return `${unknown}: ${meant === undefined ? `omit it, or use ${listChoices(OPTIONS)}` : `did you mean ${meant}?`}`;
+}
+
+/**
+ * Returns why a network with these driver options is refused; `undefined` if it is not.
+ *
+ * @param stored The options that the network has already.
+ */
+export function optionRefusal(options: Labels, stored: Labels = {}): string | undefined {
+  return describeMistakes(
+    listUnknown(options)
+      .filter((key) => stored[key] !== options[key] && !isHarmless(key, options[key] ?? ''))
+      .map((key) => ({ describe: () => describeOption(key) })),
+  );
+}
+
+/** Names the options of Docker's other drivers, which `optionRefusal` lets pass. */
+export function optionWarnings({ spec }: NetworkObject): string[] {
+  const ignored = listUnknown(spec.driverOptions).map(quote);
+  if (ignored.length === 0) return [];
+  return [`overlays ignore ${listSome(ignored, EXAMINED_MAX)}, as in Docker`];
 }
 
 /** @param effectiveBytes The MTU of the network's interfaces on this node. Other nodes may have other underlays. */

@@ -227,10 +227,6 @@ export const createProblem = defineProblems({
     remedy: 'restore it from a backup, or delete it to start without a swarm',
   }),
   configuration: (f: { error: string }) => ({ text: f.error, remedy: 'correct the configuration' }),
-  'label_ignored/agent': (f: { warning: string }) => ({
-    text: f.warning,
-    remedy: "correct the agent's configuration, and run 'shoal reload'",
-  }),
   native_missing: (f: { missing: readonly string[] }) => ({
     text: `the agent was built without ${f.missing.join(', ')}, and its portable fallbacks are slower`,
     remedy: "install g++ where Shoal was built, run 'npm run build' there, and install the result",

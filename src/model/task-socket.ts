@@ -31,6 +31,3 @@ export function readSocketRights(labels: Labels): Rights | undefined {
   const stack = role === 'deployer' ? labels[NAMESPACE_LABEL] : undefined;
   return { role, stacks: stack ? [stack] : [], grants: [] };
 }
-
-export const findLostRole = (before: Labels, after: Labels) =>
-  readSocketRights(after) === undefined ? readSocketRights(before)?.role : undefined;

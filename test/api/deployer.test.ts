@@ -132,7 +132,6 @@ const SERVICES: readonly (readonly string[])[] = [
   ['label=com.docker.swarm.task.id', 'labels: {com.docker.swarm.task.id: x}'],
   ['label=shoal.http.proxy', labelled('shoal.http.proxy: "true"')],
   ['label=shoal.docker-socket', labelled('shoal.docker-socket: engine')],
-  ['label=shoal.of-tomorrow', labelled('shoal.of-tomorrow: x')],
   ...[22, 443, 2377, 4789, 7946].map((port) => [`port=${port}`, `ports: ['${port}:80']`]),
   ['host-port=8080', 'ports: [{target: 80, published: 8080, mode: host}]'],
   ['address=192.0.2.9', labelled('shoal.address: 192.0.2.9')],

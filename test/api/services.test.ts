@@ -512,7 +512,7 @@ t.test("warns of an update that loses the import's constraint by accident", asyn
 });
 
 t.test(
-  'warns of an update that starts a service before its cutover, or ends its wait',
+  'refuses to start a service before its cutover, and warns of an update that ends its wait',
   async (t) => {
     const waiting = { 'com.docker.shoal.import': '{}' };
     const replicated = (Labels: object, Replicas: number) => ({
@@ -527,15 +527,11 @@ t.test(
       TaskTemplate: { ...BODY.TaskTemplate, Placement: { Constraints } },
     });
     const stopped = global(['node.id==stopped-by-shoal-import']);
-    const starts = /update starts it here, [^,]*: run 'docker service rollback web' here/;
+    const starts = 'refused';
     const cases = [
       [replicated(waiting, 0), replicated(waiting, 1), starts],
       [stopped, global([]), starts],
-      [
-        replicated(waiting, 0),
-        replicated({}, 1),
-        /starts it here, .* and makes the cutover skip it/,
-      ],
+      [replicated(waiting, 0), replicated({}, 1), starts],
       [replicated(waiting, 1), replicated({}, 1), /update makes the cutover skip it/],
       [replicated(waiting, 1), replicated(waiting, 2), undefined],
       [replicated(waiting, 0), replicated(waiting, 0), undefined],
@@ -546,8 +542,11 @@ t.test(
       const { call, backend } = await serve(t);
       await call('POST', '/services/create', before);
       const path = `/services/web/update?version=${backend.serviceObjects[0]?.version}`;
-      const body = { Warnings: warning ? [warning] : null };
-      t.match(await call('POST', path, after), { status: 200, body }, `case ${at}`);
+      const expected =
+        warning === starts
+          ? { status: 409, body: { message: 'waits for its cutover' } }
+          : { status: 200, body: { Warnings: warning ? [warning] : null } };
+      t.match(await call('POST', path, after), expected, `case ${at}`);
     }
   },
 );

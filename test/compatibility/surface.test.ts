@@ -7,7 +7,7 @@ import type { Command } from 'commander';
 import t from 'tap';
 import { loadConfig } from '../../src/agent/host/config.ts';
 import { makeProgram } from '../../src/commands.ts';
-import { labelWarnings } from '../../src/model/label-problems.ts';
+import { labelRefusal } from '../../src/model/label-problems.ts';
 import type { LabelScope } from '../../src/model/labels.ts';
 import { PROBLEMS } from '../../src/model/problem-codes.ts';
 import { TestLab } from '../e2e/support/lab.ts';
@@ -109,9 +109,9 @@ t.test('problem codes and alerts exist', async (t) => {
   for (const name of surface.alerts) t.ok(rules.includes(`alert: ${name}\n`), name);
 });
 
-t.test('labels and their values are taken without a warning', async (t) => {
+t.test('labels and their values are accepted', async (t) => {
   for (const [scope, sets] of Object.entries(surface.labels))
-    for (const labels of sets) t.strictSame(labelWarnings(scope as LabelScope, labels), []);
+    for (const labels of sets) t.equal(labelRefusal(scope as LabelScope, labels), undefined);
 });
 
 t.test('an agent serves the routes, labels and metrics', { skip: skipUnless('lab') }, async (t) => {

@@ -255,7 +255,9 @@ t.test("a socket's role", { skip: skipUnless('lab', 'curl'), timeout: 900_000 },
     const update = (...flags: string[]) => shoal('service', 'update', '-d', ...flags, 'shop_a');
     t.equal(await update('--label-add', 'shoal.docker-socket=viewer'), '');
     await untilStatus('shop_a', '403', secret);
-    t.match(await update('--rollback'), 'has lost shoal.docker-socket=viewer');
+    t.match(await update('--rollback'), 'keeps its present shoal.docker-socket');
+    await untilStatus('shop_a', '403', secret);
+    await update('--label-rm', 'shoal.docker-socket');
     await untilStatus('shop_a', '200', secret);
 
     await update('--label-add', 'shoal.docker-socket=deployer');

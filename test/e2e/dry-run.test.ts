@@ -43,7 +43,7 @@ const CASES: Readonly<Record<string, readonly [Service, Service, ...string[]]>> 
   dns: [{}, { deploy: { endpoint_mode: 'dnsrr' } }, 'ports: restarts nothing'],
   network: [{}, { networks: ['default', 'back'] }, `networks: ${restarts('network')}`],
   socket: [
-    {},
+    { volumes: ['/var/run/docker.sock:/run/api/docker.sock'] },
     { deploy: { labels: { 'shoal.docker-socket': 'viewer' } } },
     `labels.shoal.docker-socket: ${restarts('socket')}`,
   ],
@@ -141,12 +141,11 @@ t.test('a dry run', { skip: skipUnless('lab'), timeout: 300_000 }, async (t) => 
   const first = succeeded(t, await preview(composeFile(false)));
   t.match(first, /^Would create network shop_default\nWould create secret shop_key\n/);
   t.match(first, /^Would create service shop_env$/m);
-  const mistaken = merge({
-    deploy: { ...on('node.lables.x==y'), labels: { 'shoal.drian': '1s' } },
-  });
-  const { stderr } = await preview({ services: { mistaken } });
-  for (const likely of ['node.labels.x==y', 'shoal.drain'])
-    t.equal(stderr.split(likely).length - 1, 1, `it warns once, and suggests ${likely}`);
+  const mistaken = (deploy: object) => preview({ services: { mistaken: merge({ deploy }) } });
+  const { stderr } = await mistaken(on('node.lables.x==y'));
+  t.equal(stderr.split('node.labels.x==y').length - 1, 1, 'it warns once, with a suggestion');
+  const refused = await mistaken({ labels: { 'shoal.drian': '1s' } });
+  t.match(refused, { code: 1, stderr: 'did you mean shoal.drain' });
   succeeded(t, await deploy(composeFile(false)));
   const settle = (count: number) =>
     until('all tasks have started or stopped', WAIT_MS, async () => {

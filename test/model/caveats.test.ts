@@ -1,6 +1,6 @@
 import t from 'tap';
 import { listCaveats } from '../../src/features/backup/core/caveats.ts';
-import { labelCaveats, labelRefusal, labelWarnings } from '../../src/model/label-problems.ts';
+import { labelCaveats, labelRefusal } from '../../src/model/label-problems.ts';
 
 t.test('a misleading time zone is accepted, with a warning that gives its meaning', async (t) => {
   const meanings = {
@@ -12,10 +12,7 @@ t.test('a misleading time zone is accepted, with a warning that gives its meanin
   for (const [timezone, meaning] of Object.entries(meanings)) {
     const labels = { 'shoal.schedule.timezone': timezone };
     t.match([labelCaveats(labels), listCaveats({ timezone })], [[meaning], [meaning]]);
-    t.strictSame(
-      [labelRefusal('service', labels), labelWarnings('service', labels)],
-      [undefined, []],
-    );
+    t.equal(labelRefusal('service', labels), undefined);
   }
   for (const zone of ['UTC', 'GMT', 'CET', 'Etc/GMT+0', 'Europe/London', 'XYT', ''])
     t.strictSame(labelCaveats({ 'shoal.schedule.timezone': zone }), [], zone);

@@ -3,8 +3,7 @@ import { Prng } from '../../src/base/prng.ts';
 import { formatDueTime } from '../../src/cli/format/runs.ts';
 import { CRON_PATTERN, findLastDueMs, findNextDueMs, TIME_ZONE } from '../../src/model/cron.ts';
 import { readCalendar } from '../../src/model/job-schedule.ts';
-import { labelRefusal, labelWarnings } from '../../src/model/label-problems.ts';
-import { exactly } from '../support/exactly.ts';
+import { labelRefusal } from '../../src/model/label-problems.ts';
 
 function listDue(pattern: string, timezone: string, from: string, count: number): string[] {
   let atMs = Date.parse(from);
@@ -105,7 +104,6 @@ t.test('another dialect is refused, and goes on with a warning if it is stored',
     const labels = { 'shoal.schedule': pattern };
     t.match(labelRefusal('service', labels), dialect, pattern);
     t.equal(labelRefusal('service', labels, labels), undefined);
-    t.match(labelWarnings('service', labels), exactly([dialect]));
     t.equal(readCalendar(labels).pattern, pattern);
   }
   const refuse = (pattern: string) => labelRefusal('service', { 'shoal.schedule': pattern });

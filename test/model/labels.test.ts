@@ -4,7 +4,7 @@ import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.ts';
 import { DSCP_OPTION } from '../../src/model/dscp.ts';
 import { ENCRYPTION_OPTION } from '../../src/model/encryption.ts';
-import { labelRefusal, labelWarnings } from '../../src/model/label-problems.ts';
+import { labelRefusal } from '../../src/model/label-problems.ts';
 import {
   isLabelName,
   LABEL_NAMES,
@@ -15,8 +15,6 @@ import {
   readLabel,
 } from '../../src/model/labels.ts';
 import { MULTICAST_OPTION } from '../../src/model/multicast-limit.ts';
-import type { Labels } from '../../src/model/swarm-model.ts';
-import { exactly } from '../support/exactly.ts';
 
 const SCOPES: readonly LabelScope[] = [
   'service',
@@ -85,34 +83,24 @@ t.test('every label that the source or the manual names is in the table', async 
   t.ok(names.length > 2 * LABEL_NAMES.length);
 });
 
-t.test('an invalid value is refused unless it is stored already', async (t) => {
-  for (const name of LABEL_NAMES) {
-    const { refusedOn = [], syntax }: Label = LABELS[name];
-    const invalid = syntax.parse('?') === undefined ? '?' : '';
-    if (syntax.parse(invalid) !== undefined) continue;
-    const labels = { [name]: invalid };
-    const refusing = (stored: Labels) => SCOPES.filter((one) => labelRefusal(one, labels, stored));
-    t.same(new Set(refusing({ [name]: 'other' })), new Set(refusedOn), name);
-    t.strictSame(refusing(labels), [], name);
-  }
-  for (const scope of SCOPES) t.equal(labelRefusal(scope, { 'shoal.alow-from': '?' }), undefined);
-});
-
 t.test(
-  'warns of each label in each wrong place, of its invalid values and of its misspellings',
+  'each label is refused in a wrong place, misspelt or invalid, unless it is stored',
   async (t) => {
+    const check = (scope: LabelScope, key: string, value: string, text: string) => {
+      const labels = { [key]: value };
+      t.match(labelRefusal(scope, labels, { [key]: 'other' }), text, `${key} on ${scope}`);
+      t.equal(labelRefusal(scope, { ...labels, team: 'a' }, labels), undefined);
+    };
     for (const { name, scopes, syntax, default: valid } of TABLE) {
       for (const scope of SCOPES.filter((one) => !scopes.includes(one)))
-        t.match(labelWarnings(scope, { [name]: '?' }), exactly([`label ${name} has no effect on`]));
+        check(scope, name, valid ?? '?', `label ${name} has no effect on`);
       for (const scope of scopes) {
-        if (valid !== undefined) t.strictSame(labelWarnings(scope, { [name]: ` ${valid} ` }), []);
-        if (syntax.parse('?') === undefined)
-          t.match(
-            labelWarnings(scope, { [name]: '?' }),
-            exactly([syntax.explain?.('?') ?? `it must be ${syntax.wanted}`]),
-          );
+        if (valid !== undefined) t.equal(labelRefusal(scope, { [name]: ` ${valid} ` }), undefined);
+        const invalid = ['?', ''].find((one) => syntax.parse(one) === undefined);
+        if (invalid !== undefined)
+          check(scope, name, invalid, syntax.explain?.(invalid) ?? `it must be ${syntax.wanted}`);
         for (const typo of [name.slice(0, -1), name.toUpperCase(), `${name.replaceAll('-', '_')}_`])
-          t.match(labelWarnings(scope, { [typo]: '' }), exactly([`did you mean ${name} (`]), typo);
+          check(scope, typo, '', `did you mean ${name} (`);
       }
     }
   },
@@ -142,13 +130,13 @@ t.test('every keyword is taken in any case, and other values stay as they are', 
   t.equal(readLabel('shoal.address.mode', stored), 'link', 'the store decides as that of 0.5');
 });
 
-t.test('each warning names its remedy', async (t) => {
-  for (const [scope, key, value, warning] of [
+t.test('each refusal names its remedy', async (t) => {
+  for (const [scope, key, value, refusal] of [
     [
       'service',
       'shoal.outlier',
       'false',
-      'label shoal.outlier=false is ignored: it must be on or off',
+      'label shoal.outlier=false is not valid: it must be on or off',
     ],
     [
       'swarm',
@@ -166,13 +154,13 @@ t.test('each warning names its remedy', async (t) => {
       'node',
       'shoal.rates',
       '1/s',
-      'label shoal.rates is unknown and has no effect: did you mean shoal.rate (rate limit: new flows per second for each client, port and node, with a burst of N)? If so, set it on a service',
+      'label shoal.rates is unknown: did you mean shoal.rate (rate limit: new flows per second for each client, port and node, with a burst of N)? If so, set it on a service',
     ],
     [
       'service',
       'shoal.constructor',
       '',
-      'label shoal.constructor is unknown and has no effect: remove it, or give it another prefix than shoal.',
+      'label shoal.constructor is unknown: remove it, or give it another prefix than shoal.',
     ],
     [
       'network',
@@ -181,30 +169,26 @@ t.test('each warning names its remedy', async (t) => {
       "label shoal.multicast-mbit has no effect: it is an option of a network, so set it with '--opt' or under 'driver_opts' in a compose file",
     ],
   ] as const)
-    t.strictSame(labelWarnings(scope, { [key]: value }), [warning]);
-  t.strictSame(
-    labelWarnings('service', { 'com.docker.shoal.task': '', shoal: '', 'shoals.x': '' }),
-    [],
-  );
+    t.equal(labelRefusal(scope, { [key]: value }), refusal);
+  const foreign = { 'com.docker.shoal.task': '', shoal: '', 'shoals.x': '' };
+  t.equal(labelRefusal('service', foreign), undefined);
 });
 
-t.test('a misspelt prefix gives a warning, and that of another program does not', async (t) => {
+t.test('a misspelt prefix is refused, and that of another program is not', async (t) => {
   for (const name of LABEL_NAMES)
     for (const prefix of ['shaol.', 'shol.', 'shoall.', 'Shoel.', 'shoal-', 'shoal_', 'SHOAL/']) {
       const typo = name.replace('shoal.', prefix);
-      t.match(labelWarnings('service', { [typo]: '' }), exactly([`did you mean ${name} (`]), typo);
+      t.match(labelRefusal('service', { [typo]: '' }), `did you mean ${name} (`, typo);
     }
-  const foreign = ['shop.rate', 'local.bind', 'goal.check', 'shaol.team', 'bind', '.bind'];
-  t.strictSame(labelWarnings('service', Object.fromEntries(foreign.map((key) => [key, '']))), []);
+  for (const key of ['shop.rate', 'local.bind', 'goal.check', 'shaol.team', 'bind', '.bind'])
+    t.equal(labelRefusal('service', { [key]: '' }), undefined, key);
 });
 
-t.test('warnings are few, short and printable', async (t) => {
+t.test('a refusal is short and printable', async (t) => {
   const keys = Array.from({ length: 5000 }, (_, i) => `shoal.\x1b\ud800${i}${'%'.repeat(200)}`);
-  const warnings = labelWarnings('node', Object.fromEntries(keys.map((key) => [key, ''])));
-  t.equal(warnings.length, 11);
-  t.equal(warnings.at(-1), 'further shoal.* labels without effect: 4990');
-  t.match(warnings[0], 'label shoal.??0%');
-  t.ok(encodeURI(warnings.join('')).length < 8192);
+  const refusal = labelRefusal('node', Object.fromEntries(keys.map((key) => [key, '']))) ?? '';
+  t.match(refusal, /^label shoal.\?\?0%.*; and 4990 more$/);
+  t.ok(refusal.length < 4096);
 });
 
 t.test(

@@ -250,6 +250,9 @@ export function parseConfig(
   const loaded = fromKeys(parsed.data, path);
   const problem = labelRefusal('agent', loaded.labels);
   if (problem !== undefined) throw invalidConfig('label', problem);
+  for (const [key, value] of parsed.data.label.map((text) => splitPair(text, '')))
+    if (loaded.labels[key] !== value)
+      throw invalidConfig('label', `label ${shorten(key)} has two values: remove one of them`);
   return loaded;
 }
 

@@ -1,9 +1,9 @@
 import { compareText } from '../../base/collections.ts';
 import { cleanPath, isBelow } from '../../base/paths.ts';
-import { findHoldingMount } from '../../model/backup/inner-paths.ts';
 import { readLabel } from '../../model/labels.ts';
-import { isDisposable, listLastingMounts } from '../../model/lasting-data.ts';
-import { isPinnable, listDataMounts, selectsTarget } from '../../model/pins.ts';
+import { listLastingMounts } from '../../model/lasting-data.ts';
+import { listDataMounts, selectsTarget } from '../../model/pins.ts';
+import { selectsMount } from '../../model/service-mistakes.ts';
 import type { ServiceSpec } from '../../model/service-model.ts';
 import { isSharedByDriver } from '../../model/shared-storage.ts';
 
@@ -18,24 +18,13 @@ export const backupWarnings = (spec: ServiceSpec) => [
 ];
 
 function unmatchedWarnings(spec: ServiceSpec): string[] {
-  const { mounts = [] } = spec.task.container;
-  const listUnmatched = (name: (typeof MOUNT_LABELS)[number] | 'shoal.backup.in-place') =>
-    (readLabel(name, spec.labels) ?? []).filter(
-      (path) => path !== '/' && !mounts.some(({ target }) => selectsTarget([path], target)),
-    );
-  return [
-    ...(['shoal.backup.exclude', 'shoal.backup.in-place'] as const).flatMap((name) =>
-      listUnmatched(name).map(
-        (path) => `${path} in label ${name} matches no mount: name a mount's target`,
-      ),
-    ),
-    ...listUnmatched('shoal.backup.files')
-      .filter((path) => findHoldingMount(spec, path) === undefined)
+  return (['shoal.backup.exclude', 'shoal.backup.in-place'] as const).flatMap((name) =>
+    (readLabel(name, spec.labels) ?? [])
+      .filter((path) => !selectsMount(spec, path))
       .map(
-        (path) =>
-          `${path} in label shoal.backup.files matches no mount: name a mount's target, or a path in a writable one that is not excluded`,
+        (path) => `${path} in label ${name} matches no mount, unless it is a VOLUME of the image`,
       ),
-  ];
+  );
 }
 
 function containedWarnings(spec: ServiceSpec): string[] {
@@ -81,10 +70,6 @@ function dumpWarnings(spec: ServiceSpec): string[] {
     ({ target, readOnly }) => !readOnly && !selectsTarget(others, target),
   );
   const warnings = [];
-  if (!isPinnable(spec) && (listLastingMounts(spec, 1).length === 0 || isDisposable(labels)))
-    warnings.push(
-      'only replicas with lasting data are backed up, so shoal.backup.dump has no effect: mount a named volume, and remove the label shoal.volumes=free',
-    );
   if (readLabel('shoal.backup.restore', labels) === undefined)
     warnings.push(
       'its dumps cannot be restored without a command: add the label shoal.backup.restore',

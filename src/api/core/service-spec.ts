@@ -1,19 +1,12 @@
 import { withoutUndefined } from '../../base/collections.ts';
 import { errorMessage } from '../../base/error.ts';
-import { readCheck } from '../../model/check-labels.ts';
 import { NO_CLUSTER_VOLUMES } from '../../model/cluster-volumes.ts';
 import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../model/constraint.ts';
-import {
-  bindWarnings,
-  labelCaveats,
-  labelRefusal,
-  labelWarnings,
-} from '../../model/label-problems.ts';
-import { readLabel } from '../../model/labels.ts';
+import { bindWarnings, labelCaveats } from '../../model/label-problems.ts';
 import { DATA_GRACE_MS, GRACE_MS } from '../../model/lasting-data.ts';
 import { placementWarnings } from '../../model/placement-mistakes.ts';
-import { isPolicyLabel } from '../../model/policy-rules.ts';
 import { firstDelayMs } from '../../model/restart-delay.ts';
+import { serviceLabelRefusal } from '../../model/service-mistakes.ts';
 import {
   type ContainerSpec,
   type Mount,
@@ -22,17 +15,16 @@ import {
   type ServiceSpec,
   type TaskSpec,
   type UpdateConfig,
-  usesHostNetwork,
 } from '../../model/service-model.ts';
 import { checkTemplates } from '../../model/templates.ts';
 import { hasHostName, resolveUpdate, type UpdateKind } from '../../model/update-config.ts';
 import { forecastUnready } from '../../model/updates/forecast.ts';
 import { badRequest, controlRefusal } from '../wire/errors.ts';
 import { backupWarnings } from './backup-spec.ts';
-import { protectionRefusal, protectionWarnings } from './name-protection.ts';
+import { protectionWarnings } from './name-protection.ts';
 import { NON_OVERLAY_OPTIONS } from './newer-options.ts';
-import { scheduleRefusal, scheduleWarnings } from './schedule-spec.ts';
-import { socketRefusal, socketWarnings } from './socket-spec.ts';
+import { scheduleWarnings } from './schedule-spec.ts';
+import { socketWarnings } from './socket-spec.ts';
 import { compareApiVersions } from './version.ts';
 
 /** Fills in the defaults (`insertDefaults=true`). The previous spec is not changed. */
@@ -85,18 +77,18 @@ export function describeUnreadyActions(service: ServiceObject) {
  * Validates the syntax of a spec. The store checks everything that depends on other objects.
  *
  * @param stored The spec that an update replaces.
+ * @param released The service's specs in the releases to which a stack's rollback can return.
  * @throws ApiError with the message of Docker's control plane.
  */
-export function checkServiceSpec(spec: ServiceSpec, stored?: ServiceSpec): void {
-  const { labels, task, update, rollback } = spec;
+export function checkServiceSpec(
+  spec: ServiceSpec,
+  stored?: ServiceSpec,
+  released: readonly ServiceSpec[] = [],
+): void {
+  const { task, update, rollback } = spec;
   const problem =
-    labelRefusal('service', labels, stored?.labels) ??
-    labelRefusal('container', task.container.labels ?? {}, stored?.task.container.labels) ??
-    portlessCheckRefusal(spec) ??
-    protectionRefusal(spec, stored) ??
-    socketRefusal(spec) ??
-    mountRefusal('cluster', NO_CLUSTER_VOLUMES, spec, stored) ??
-    scheduleRefusal(spec, stored);
+    serviceLabelRefusal(spec, released.concat(stored ?? [])) ??
+    mountRefusal('cluster', NO_CLUSTER_VOLUMES, spec, stored);
   if (problem !== undefined) throw controlRefusal('InvalidArgument', problem);
   const texts = task.placement?.constraints ?? [];
   const constraints = checkPatternSize(texts) ?? parseConstraints(texts);
@@ -144,30 +136,16 @@ export function checkImageMounts(version: string, spec: ServiceSpec, stored?: Se
   if (problem !== undefined) throw badRequest(problem);
 }
 
-function portlessCheckRefusal({ labels, endpoint }: ServiceSpec): string | undefined {
-  const kind = readLabel('shoal.check', labels);
-  const ports = (endpoint?.ports ?? []).filter(({ publishMode }) => publishMode !== 'host');
-  if (kind === undefined || readCheck(labels, ports) !== undefined) return undefined;
-  return `label shoal.check=${kind} needs shoal.check.port: the service publishes no TCP port`;
-}
-
 /**
- * Labels without effect and risks of a valid spec, each with its remedy.
+ * The risks of a valid spec, each with its remedy.
  *
  * @param interfaces Those of this node that have an address. Without them, `shoal.bind` is not checked.
  */
 export function serviceWarnings(spec: ServiceSpec, interfaces?: readonly string[]): string[] {
-  // A container label that repeats the service's loses nothing.
-  const ofContainer = Object.entries(spec.task.container.labels ?? {}).filter(
-    ([key, value]) => spec.labels[key] !== value,
-  );
   const ofLabels = [
-    ...labelWarnings('service', spec.labels),
     ...labelCaveats(spec.labels),
     ...(interfaces ? bindWarnings(spec.labels, interfaces) : []),
-    ...hostNetworkWarnings(spec),
     ...endpointWarnings(spec),
-    ...labelWarnings('container', Object.fromEntries(ofContainer)),
     ...protectionWarnings(spec),
     ...socketWarnings(spec),
     ...scheduleWarnings(spec),
@@ -175,13 +153,6 @@ export function serviceWarnings(spec: ServiceSpec, interfaces?: readonly string[
     ...placementWarnings(spec.task.placement),
   ];
   return ofLabels.map((text) => `service ${spec.name}: ${text}`);
-}
-
-function hostNetworkWarnings({ labels, task }: ServiceSpec): string[] {
-  return (usesHostNetwork(task) ? Object.keys(labels).filter(isPolicyLabel) : []).map(
-    (name) =>
-      `label ${name} has no effect on the network host: use an overlay network, or the host's firewall`,
-  );
 }
 
 /** These options are not refused, because stacks that have them have always been deployed. */

@@ -1,4 +1,6 @@
 import { withoutUndefined } from '../../base/collections.ts';
+import { listChoices } from '../../base/list-some.ts';
+import { nearestWord } from '../../base/nearest-word.ts';
 import { NO_CLUSTER_VOLUMES } from '../../model/cluster-volumes.ts';
 import { holdsData } from '../../model/lasting-data.ts';
 import { isSystemPath } from '../../model/relabel.ts';
@@ -22,6 +24,7 @@ interface VolumeContext extends ConvertContext {
 }
 
 const OPTIONS_MAX = 16;
+const SHORT_OPTIONS = 'ro rw z Z nocopy private rprivate shared rshared slave rslave'.split(' ');
 /** Paths under /dev that are no devices, or that every engine lets a container open. */
 const OPEN_DEVICES =
   /^\/dev\/(null|zero|full|u?random|tty|console|ptmx|pts|shm|mqueue|hugepages|log|fd|std(in|out|err))(\/|$)/;
@@ -78,6 +81,13 @@ export function checkTargets(
   }
 }
 
+function describeUnknownOption(option: string): string {
+  const meant = /^r(?:ead)?[-_ ]?o(?:nly)?\b/i.test(option.trim())
+    ? 'ro'
+    : nearestWord(option, SHORT_OPTIONS);
+  return `the option '${option}' is unknown: ${meant ? `did you mean ${meant}?` : `use ${listChoices(SHORT_OPTIONS)}`}`;
+}
+
 /** Parses `[SOURCE:]TARGET[:ro,…]`; a source that starts with `.`, `/` or `~` is a path on the host. */
 function parseShort(
   text: string,
@@ -112,8 +122,14 @@ function parseShort(
       else ignore('it applies only to paths of the host');
     } else if (CONSISTENCIES.has(option))
       warn(`the volume option '${option}' is ignored: it has no effect on Linux`);
-    else if (option !== '') ignore("it is unknown; a mount is writable unless it has 'ro'");
+    else if (option !== '') throw specError(where, describeUnknownOption(option));
   }
+  for (const pair of [
+    ['ro', 'rw'],
+    ['z', 'Z'],
+  ])
+    if (pair.every((one) => options.includes(one)))
+      throw specError(where, `the options ${pair.join(' and ')} contradict each other: remove one`);
   return volume;
 }
 

@@ -1,4 +1,5 @@
 import { withoutUndefined } from '../../base/collections.ts';
+import { nearestWord } from '../../base/nearest-word.ts';
 import { splitPair } from '../../base/split-pair.ts';
 import type { Json } from '../client/docker-json.ts';
 import { readRawEnvFile } from '../compose/env-file.ts';
@@ -7,7 +8,7 @@ import { convertPort, type PortJson } from '../compose/ports.ts';
 import { convertFileReference, fieldsIfAny } from '../compose/spec-parts.ts';
 import { parseBytes } from '../compose/units.ts';
 import { specError } from '../error.ts';
-import { mappingOf } from '../flags.ts';
+import { mappingOf, uniqueEntries } from '../flags.ts';
 
 // Converters of flag values to Docker's API. All throw CLI_SPEC with the name of the flag.
 
@@ -37,7 +38,7 @@ export function parseNetworkFlag(value: string): Json {
   if (!value.includes('=')) return { Target: value };
   const entries = parseFields(value, where, ['name', 'alias', 'driver-opt']);
   const valuesOf = (key: string) => entries.flatMap(([name, text]) => (name === key ? [text] : []));
-  const [name] = valuesOf('name');
+  const { name } = uniqueEntries(entries.filter(([key]) => key === 'name'));
   const aliases = valuesOf('alias');
   const driverOptions = valuesOf('driver-opt');
   if (name === undefined) throw specError(where, `name is missing in '${value}': add name=NETWORK`);
@@ -69,11 +70,17 @@ const MOUNT_FIELDS = [
 export function mountOf(value: string): Json {
   const where = '--mount';
   const fields = readFields(value, where, MOUNT_FIELDS);
-  const { type = 'volume', source = fields.src } = fields;
-  const target = fields.target ?? fields.dst ?? fields.destination;
+  const { type = 'volume', source, target } = fields;
   if (target === undefined)
     throw specError(where, `target is missing in '${value}': add target=VALUE`);
-  const { readonly: readOnly = fields.ro, 'tmpfs-size': size, 'tmpfs-mode': mode } = fields;
+  const isOn = (key: 'readonly' | 'volume-nocopy') => {
+    const text = fields[key] ?? 'false';
+    // These are the values of Go's `strconv.ParseBool`.
+    if (!/^(?:[01tf]|true|false)$/i.test(text))
+      throw specError(where, `${key} must be true or false, not '${text}'`);
+    return /^[1t]/i.test(text) || undefined;
+  };
+  const { 'tmpfs-size': size, 'tmpfs-mode': mode } = fields;
   const tmpfs = fieldsIfAny({
     SizeBytes: size === undefined ? undefined : parseBytes(size, where),
     Mode: mode === undefined ? undefined : Number.parseInt(mode, 8),
@@ -83,7 +90,7 @@ export function mountOf(value: string): Json {
     key === 'volume-opt' ? text : [],
   );
   const volume = fieldsIfAny({
-    NoCopy: fields['volume-nocopy'] === 'true' || undefined,
+    NoCopy: isOn('volume-nocopy'),
     DriverConfig: fieldsIfAny({
       Name: driver,
       Options: options.length > 0 ? mappingOf(options) : undefined,
@@ -93,7 +100,7 @@ export function mountOf(value: string): Json {
     Type: type,
     Source: source,
     Target: target,
-    ReadOnly: readOnly === 'true' || readOnly === '1' || undefined,
+    ReadOnly: isOn('readonly'),
     BindOptions: fieldsIfAny({ Propagation: propagation }),
     VolumeOptions: volume ?? (fields['volume-nocopy'] === undefined ? undefined : {}),
     TmpfsOptions: tmpfs,
@@ -105,7 +112,7 @@ export function fileOf(value: string, kind: 'secret' | 'config'): Json {
   const where = `--${kind}`;
   if (!value.includes('=')) return convertFileReference(kind, value, { source: value });
   const fields = readFields(value, where, ['source', 'src', 'target', 'uid', 'gid', 'mode']);
-  const { source = fields.src, target, uid, gid, mode: octal } = fields;
+  const { source, target, uid, gid, mode: octal } = fields;
   if (source === undefined)
     throw specError(where, `source is missing in '${value}': add source=NAME`);
   const mode = octal === undefined ? undefined : Number.parseInt(octal, 8);
@@ -184,12 +191,26 @@ export function parseFields(text: string, where: string, known?: readonly string
     return [key, value] as const;
   });
   const [stray] = entries.find(([key]) => known?.includes(key) === false) ?? [];
-  if (stray) throw specError(where, `unknown field '${stray}': use ${known?.join(', ')}`);
-  return entries;
+  if (stray === undefined) return entries;
+  const meant = nearestWord(stray, known ?? []);
+  const advice = meant ? `did you mean ${meant}?` : `use ${known?.join(', ')}`;
+  throw specError(where, `unknown field '${stray}': ${advice}`);
 }
 
-const readFields = <Key extends string>(text: string, where: string, known: readonly Key[]) =>
-  Object.fromEntries(parseFields(text, where, known)) as Partial<Record<Key, string>>;
+const FIELD_ALIASES = new Map([
+  ['src', 'source'],
+  ['dst', 'target'],
+  ['destination', 'target'],
+  ['ro', 'readonly'],
+]);
+
+/** Returns the fields that have one value, under their full names. */
+function readFields<Key extends string>(text: string, where: string, known: readonly Key[]) {
+  const entries = parseFields(text, where, known)
+    .filter(([key]) => key !== 'volume-opt')
+    .map(([key, value]) => [FIELD_ALIASES.get(key) ?? key, value] as const);
+  return uniqueEntries(entries) as Partial<Record<Key, string>>;
+}
 
 function splitCsv(text: string, where: string): readonly string[] {
   const fields: string[] = [];

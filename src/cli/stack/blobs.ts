@@ -1,4 +1,5 @@
 import { errorMessage } from '../../base/error.ts';
+import { labelRefusal } from '../../model/label-problems.ts';
 import { NAMESPACE_LABEL } from '../../model/service-model.ts';
 import { canonicalJson } from '../../model/spec-changes.ts';
 import { readReason } from '../../model/task-reasons.ts';
@@ -70,6 +71,8 @@ export async function planBlobs(
       const versions = own ?? [await api.blob(kind, name)].filter((one) => one !== undefined);
       if (external && versions.length === 0)
         throw specError(where, `external ${singular} ${name} does not exist: create it first`);
+      const refusal = !external && labelRefusal(singular, blob.labels, versions[0]?.Spec.Labels);
+      if (refusal) throw specError(`${where}.labels`, refusal);
       const data = contentOf(blob, variablesOf(where)).toString('base64');
       if (!external && data === '') throw specError(where, `a ${singular} cannot be empty`);
       dataChars += data.length;

@@ -1,6 +1,5 @@
 import { canSharePort } from '../../model/floating-addresses.ts';
 import { IMPORT_PENDING_LABEL } from '../../model/import-pin.ts';
-import { labelRefusal } from '../../model/label-problems.ts';
 import { readLabel } from '../../model/labels.ts';
 import {
   NAMESPACE_LABEL,
@@ -8,7 +7,6 @@ import {
   type ServiceSpec,
 } from '../../model/service-model.ts';
 import { areDisjointSites, type Site } from '../../model/sites.ts';
-import type { Labels } from '../../model/swarm-model.ts';
 import type { NetworkJson, ServiceJson } from '../client/docker-json.ts';
 import type { SwarmApi } from '../client/swarm-api.ts';
 import type { Stack, StackNetwork, StackService } from '../compose/convert.ts';
@@ -23,7 +21,7 @@ import {
 } from './network-routes.ts';
 import { DeployOrder } from './order.ts';
 import type { DeployStep, PlannedService, PlannedServices } from './step.ts';
-import { networkWarnings } from './unapplied.ts';
+import { checkUnapplied } from './unapplied.ts';
 import { planVipClaims } from './vips.ts';
 
 interface Plan extends PlannedServices {
@@ -74,7 +72,7 @@ export async function planStack(
   for (const service of stack.services) {
     const { name, where, spec, dependsOn } = service;
     const present = byName.get(name);
-    const parsed = await about(where, checkSpec(service, present));
+    const parsed = await about(where, checkSpec(service, present, stack.isRelease));
     const { endpoint, labels } = parsed;
     if (present !== undefined && !isOwn(present))
       throw specError(
@@ -104,6 +102,7 @@ export async function planStack(
   checkClusterOrder(services);
   checkDeclaredRoutes(stack, services);
   const networks = await api.networks(stack.name);
+  const unapplied = checkUnapplied(stack, networks);
   const routes = planRoutes(stack, networks);
   return {
     ...(await planNetworks(api, stack, networks)),
@@ -111,7 +110,7 @@ export async function planStack(
     pruned: all.filter(isPruned),
     services,
     others,
-    warnings: [...networkWarnings(stack, networks), ...routes.warnings],
+    warnings: [...unapplied, ...routes.warnings],
   };
 }
 
@@ -134,6 +133,7 @@ const modeOf = (mode: unknown) => Object.keys(mode ?? {})[0];
 async function checkSpec(
   { spec: json }: StackService,
   present: ServiceJson | undefined,
+  isRelease = false,
 ): Promise<ServiceSpec> {
   const api = await import('../../api/index.ts');
   const store = await import('../../control/store/index.ts');
@@ -141,10 +141,7 @@ async function checkSpec(
   const spec = api.readServiceSpec(
     await withBlobIds(json, async (_kind, name) => ({ id: name, name })),
   );
-  // Only the stored labels matter, because a stored value never causes an update to be rejected.
-  const { Labels: labels = {}, TaskTemplate } = present?.Spec ?? {};
-  const container = { ...spec.task.container, labels: TaskTemplate?.ContainerSpec.Labels ?? {} };
-  api.checkServiceSpec(spec, present && { ...spec, labels, task: { ...spec.task, container } });
+  api.checkServiceSpec(spec, present && api.readServiceSpec(present.Spec), isRelease ? [spec] : []);
   store.checkStoredSpec(spec);
   return spec;
 }
@@ -233,13 +230,9 @@ async function planNetworks(
   ofStack: readonly NetworkJson[],
 ): Promise<Pick<Plan, 'newNetworks' | 'networkIds'>> {
   const networkIds = new Map(ofStack.map(({ Name, Id }) => [Name, Id]));
-  const storedLabels = new Map(ofStack.map((one) => [one.Name, one.Labels ?? {}]));
   const missing = new Map<string, StackNetwork>();
   for (const network of stack.networks) {
     const { name, where, external } = network;
-    const labels = (network.body['Labels'] ?? {}) as Labels;
-    const refusal = labelRefusal('network', labels, storedLabels.get(name));
-    if (refusal !== undefined) throw specError(`${where}.labels`, refusal);
     if (networkIds.has(name) || (external && PREDEFINED_NETWORKS.has(name))) continue;
     const present = await api.network(name);
     if (!external) {

@@ -1,9 +1,12 @@
 // Changes of the file that a deployment cannot apply, because networks stay as they were created.
 import ipaddr from 'ipaddr.js';
 import { ENCRYPTION_OPTION } from '../../model/encryption.ts';
+import { labelRefusal } from '../../model/label-problems.ts';
+import { optionRefusal } from '../../model/network-options.ts';
 import { ROUTES_LABEL } from '../../model/network-routes.ts';
 import { isEncryptedHere, type Json, type NetworkJson } from '../client/docker-json.ts';
 import type { Stack } from '../compose/convert.ts';
+import { specError } from '../error.ts';
 
 type Texts = Readonly<Record<string, string>>;
 
@@ -43,12 +46,26 @@ function addressesOf(network: Json): string[] {
   );
 }
 
-/** @param present The networks of the stack in the swarm. @returns A warning for each that differs from the file. */
-export function networkWarnings(stack: Stack, present: readonly object[]): string[] {
+/** Returns whether a network without this setting of the file would be less protected than the file says. */
+const isProtection = (key: string, wanted: string | undefined) =>
+  key === 'internal' || key === 'encrypted'
+    ? wanted === 'true'
+    : wanted !== undefined && /^labels\.shoal\.(?:accept|policy)$/.test(key);
+
+/**
+ * @param present The networks of the stack in the swarm.
+ * @returns A warning for each that differs from the file.
+ * @throws CliError CLI_SPEC if one lacks a protection, or the file has a new label or option without effect.
+ */
+export function checkUnapplied(stack: Stack, present: readonly object[]): string[] {
   const byName = new Map((present as readonly Json[]).map((one) => [one['Name'], one]));
   return stack.networks.flatMap(({ name, where, external, body }) => {
     const network = byName.get(name);
     if (external || network === undefined) return [];
+    const both = (key: string) =>
+      [(body[key] ?? {}) as Texts, (network[key] ?? {}) as Texts] as const;
+    const refusal = labelRefusal('network', ...both('Labels')) ?? optionRefusal(...both('Options'));
+    if (refusal !== undefined) throw specError(where, refusal);
     const [wanted, actual] = [settingsOf(body), settingsOf(network)];
     const bySwarm = `driver_opts.${ENCRYPTION_OPTION}`;
     const isAutomatic = (key: string) =>
@@ -56,17 +73,23 @@ export function networkWarnings(stack: Stack, present: readonly object[]): strin
       (key === 'enable_ipv6' && body['EnableIPv6'] === undefined) ||
       (key === `driver_opts.${VNI_OPTION}` && wanted[key] === undefined);
     const addresses = new Set(addressesOf(network));
+    const keys = differingKeys(wanted, actual).filter(
+      (key) => !isAutomatic(key) && key !== `labels.${ROUTES_LABEL}`,
+    );
     const differences = [
-      ...differingKeys(wanted, actual)
-        .filter((key) => !isAutomatic(key) && key !== `labels.${ROUTES_LABEL}`)
-        .map((key) => `${key} is ${actual[key] ?? 'not set'}, not ${wanted[key] ?? 'unset'}`),
+      ...keys.map((key) => `${key} is ${actual[key] ?? 'not set'}, not ${wanted[key] ?? 'unset'}`),
       ...addressesOf(body)
         .filter((one) => !addresses.has(one))
         .map((one) => `it has no ${one}`),
     ];
     if (differences.length === 0) return [];
-    return [
-      `${where}: network ${name} exists and is not changed (${differences.join('; ')}): give it another name in the file, or run 'shoal stack rm ${stack.name}' and deploy again`,
-    ];
+    const lacking = keys.filter((key) => isProtection(key, wanted[key]));
+    const remedy =
+      lacking.join() === 'encrypted'
+        ? `run 'shoal swarm update --encrypt-network ${name}' first`
+        : `give it another name in the file, or run 'shoal stack rm ${stack.name}' and deploy again`;
+    const text = `network ${name} exists and is not changed (${differences.join('; ')}): ${remedy}`;
+    if (lacking.length > 0) throw specError(where, text);
+    return [`${where}: ${text}`];
   });
 }

@@ -80,16 +80,3 @@ export function findPortConflict(
   if (named === undefined || holder === undefined) return undefined;
   return `service ${holder.name} publishes port ${findProxyPort(holder)}, which the HTTP proxy needs for the host name of service ${named.name}: remove that port, or first create a proxy on other ports with the label shoal.http.proxy=true`;
 }
-
-/** Returns the labels after an automatic rollback, which must admit no client that the failed update has shut out. */
-export function keepProtections(previous: Labels, failed: Labels): Labels {
-  if (!('shoal.http.host' in previous && 'shoal.http.host' in failed)) return previous;
-  const labels: Record<string, string> = { ...previous };
-  // The trusted proxies decide which address `shoal.allow-from` tests, so both come from the same spec.
-  const restoresRanges = 'shoal.allow-from' in previous && !('shoal.allow-from' in failed);
-  const ofClients = restoresRanges ? [] : ['shoal.allow-from', 'shoal.http.trusted-proxies'];
-  if (!restoresRanges) delete labels['shoal.http.trusted-proxies'];
-  for (const name of [...ofClients, 'shoal.http.auth'])
-    if (failed[name] !== undefined) labels[name] = failed[name];
-  return labels;
-}

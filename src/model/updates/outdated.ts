@@ -6,6 +6,8 @@ import type { NodeObject } from '../swarm-model.ts';
 import { readSocketRights, withSocketRole } from '../task-socket.ts';
 import { isTrustedWith } from '../untrusted.ts';
 
+const ROLE_LABEL = 'shoal.docker-socket';
+
 type Difference = 'none' | 'placement' | 'task';
 
 interface TaskVersion extends Pick<TaskObject, 'spec' | 'serviceLabels'> {
@@ -27,9 +29,14 @@ export class Outdated {
   }
 
   has(task: TaskObject): boolean {
-    const difference = this.#differences.getOrInsertComputed(task.specVersion, () =>
-      this.#compare(task),
-    );
+    const { specVersion, spec } = this.#subject.service;
+    // A rollback restores a version with its number, but may give its socket a stricter role than its tasks have.
+    const hasOtherRole = task.serviceLabels[ROLE_LABEL] !== spec.labels[ROLE_LABEL];
+    const difference = hasOtherRole
+      ? this.#compare(task)
+      : this.#differences.getOrInsertComputed(task.specVersion, (version) =>
+          version === specVersion ? 'none' : this.#compare(task),
+        );
     if (difference !== 'placement') return difference === 'task';
     // Changed placement does not replace tasks on nodes that satisfy the new constraints.
     const node = this.#subject.nodeOf(task);
@@ -38,7 +45,6 @@ export class Outdated {
 
   #compare(task: TaskObject): Difference {
     const { service } = this.#subject;
-    if (task.specVersion === service.specVersion) return 'none';
     const { task: spec, labels: serviceLabels } = service.spec;
     return compareVersions(task, { spec, ports: service.endpoint.ports, serviceLabels });
   }

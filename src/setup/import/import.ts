@@ -19,6 +19,7 @@ import { type ImportStep, planImport, type ServiceMove } from './core/plan.ts';
 import { Cutover, type Sockets } from './cutover.ts';
 import { warnOfDockerUser } from './firewall.ts';
 import { checkMoves } from './preflight.ts';
+import { blockRefused } from './refusals.ts';
 
 const SECRET_BYTES_MAX = 500 * 1024;
 
@@ -51,13 +52,17 @@ export async function runImport(flags: ImportFlags): Promise<void> {
     throw usage(`Docker has no service '${unknown}': see 'docker service ls'`);
 
   const loginOf = logins(flags.withRegistryAuth === true);
-  const steps = planImport({
+  const planned = planImport({
     source,
     target,
     exclusive,
     secrets: readSecrets(flags.secrets, source),
     hasLogin: (image) => loginOf(image) !== undefined,
   });
+  const steps = await blockRefused(
+    planned,
+    new Map(target.nodes.map(({ Description, Spec }) => [Description.Hostname, Spec.Labels])),
+  );
   console.log(
     formatTable(
       ['KIND', 'NAME', 'ACTION', 'NOTES'],

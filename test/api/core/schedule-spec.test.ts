@@ -22,26 +22,11 @@ t.test('a job with a misspelt or misplaced schedule is refused, unless it is sto
     jobOf({ 'shoal.cron': '@daily' }),
     jobOf({}, { 'shoal.schedule': NIGHT }),
   ]) {
-    t.throws(() => checkServiceSpec(spec), /so the job would run immediately: set shoal.schedule/);
-    t.throws(() => checkServiceSpec(spec, scheduled), /would run immediately/);
+    t.throws(() => checkServiceSpec(spec), /did you mean shoal.schedule |set it on the service/);
+    t.throws(() => checkServiceSpec(spec, scheduled));
     t.doesNotThrow(() => checkServiceSpec(spec, spec));
-    t.ok(warnsOf(spec, /the job runs immediately/));
   }
-});
-
-t.test('a doubtful label gives a warning, and that of another program nothing', async (t) => {
-  const cases: [Labels, boolean][] = [
-    [{ 'shaol.schedule': NIGHT }, true],
-    [{ 'shoal.shedule': 'nightly' }, true],
-    [{ 'shoal.schedule.timezone': 'UTC' }, true],
-    [{ 'swarm.cronjob.schedule': NIGHT }, false],
-    [{ 'shoal.pull': 'never' }, false],
-    [{ 'shoal.schedule': NIGHT, 'shoal.shedule': NIGHT }, false],
-  ];
-  for (const [labels, expected] of cases) {
-    t.doesNotThrow(() => checkServiceSpec(jobOf(labels)));
-    t.equal(warnsOf(jobOf(labels), /runs immediately/), expected, Object.keys(labels).join());
-  }
+  t.doesNotThrow(() => checkServiceSpec(jobOf({ 'swarm.cronjob.schedule': NIGHT })));
 });
 
 t.test('a restart policy that repeats a failing run without end gives a warning', async (t) => {

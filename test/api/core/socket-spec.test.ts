@@ -1,6 +1,6 @@
 import t from 'tap';
 import { checkServiceSpec } from '../../../src/api/core/service-spec.ts';
-import { lostRoleWarnings, socketWarnings } from '../../../src/api/core/socket-spec.ts';
+import { socketWarnings } from '../../../src/api/core/socket-spec.ts';
 import type { ContainerSpec, ServiceSpec } from '../../../src/model/service-model.ts';
 import type { Labels } from '../../../src/model/swarm-model.ts';
 import { readSocketRights } from '../../../src/model/task-socket.ts';
@@ -25,31 +25,14 @@ t.test('the label gives a role, and a deployer only its own stack', async (t) =>
   ] as const) {
     const labels = { ...STACK, ...labelled(value) };
     t.strictSame(readSocketRights(labels), rights, `${value}`);
-    t.equal(lostRoleWarnings('web', labelled('viewer'), labels).length, rights ? 0 : 1);
-    t.strictSame(lostRoleWarnings('web', {}, labels), []);
   }
 });
 
-t.test('a role that would have no effect is refused', async (t) => {
-  t.throws(
-    () => checkServiceSpec(specOf(labelled('veiwer'))),
-    /must be viewer, deployer, agent or/,
-  );
-  for (const [spec, error] of [
-    [specOf(labelled('deployer')), /needs a service of a stack/],
-    [
-      specOf({ 'shoal.docker_socket': 'viewer' }),
-      /is unknown, so the socket would have full access/,
-    ],
-    [specOf({}, { labels: labelled('Viewer') }), /has no effect on a container/],
-  ] as const)
-    t.throws(() => checkServiceSpec(spec, spec), error);
-  for (const spec of [
-    specOf({ ...STACK, ...labelled('deployer') }),
-    specOf(labelled('viewer'), { labels: labelled('viewer') }),
-    specOf({ role: 'viewer' }, { labels: labelled('engine') }),
-  ])
-    t.doesNotThrow(() => checkServiceSpec(spec));
+t.test('a deployer needs a stack', async (t) => {
+  const mounts = [{ type: 'bind', source: '/var/run/docker.sock', target: '/s' }] as const;
+  const check = (labels: Labels) => () => checkServiceSpec(specOf(labels, { mounts }));
+  t.throws(check(labelled('deployer')), /docker-socket=deployer needs a service of a stack/);
+  t.doesNotThrow(check({ ...STACK, ...labelled('deployer') }));
 });
 
 t.test('each way to a socket with all rights is named', async (t) => {

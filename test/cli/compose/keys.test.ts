@@ -284,8 +284,6 @@ t.test('warns of each value that has no effect', async (t) => {
     ['volumes: ["/etc:/a:z"]', /volumes\[0\]: the SELinux option 'z' is ignored: .*break the host/],
     ['volumes: ["/a:/a,b:z"]', /option 'z' is ignored: .*commas/],
     ['volumes: ["v:/a:ro,Z"]', /option 'Z' is ignored/],
-    ['volumes: ["/a:/a:readonly"]', /option 'readonly' is ignored: .*writable/],
-    ['volumes: ["/a:/a:RO"]', /option 'RO' is ignored/],
     ['volumes: ["/a:/a:nocopy"]', /option 'nocopy' is ignored/],
     ['volumes: ["v:/a:rshared"]', /option 'rshared' is ignored/],
     ['volumes: ["/a:/a:cached", "/b:/b:cached"]', /option 'cached' is ignored/],
@@ -303,6 +301,18 @@ t.test('warns of each value that has no effect', async (t) => {
     t.match(convert(keys, 'volumes: {v: }').warnings, { length: 1, 0: warning }, keys);
   const usual = '"/dev/shm:/dev/shm:rw", "/dev/urandom:/dev/random:ro", "/devel:/d:rslave"';
   t.strictSame(convert(`volumes: [${usual}]`).warnings, []);
+});
+
+t.test('refuses a mount option that is unknown, or contradicts another', async (t) => {
+  for (const [options = '', message = ''] of [
+    ...['readonly', 'read-only', 'read_only', 'RO', 'ro=true'].map((one) => [one, 'mean ro?']),
+    ['no-copy', 'did you mean nocopy?'],
+    ['noexec', 'use ro, rw, z'],
+    ['ro,rw', 'ro and rw contradict'],
+    ['Z,z', 'z and Z contradict'],
+  ])
+    t.throws(() => convert(`volumes: ["/a:/a:${options}"]`), { message }, options);
+  t.match(convert('volumes: ["/a:/a:ro,ro"]').container['Mounts'], [{ ReadOnly: true }]);
 });
 
 t.test('converts :z and :Z to a label', async (t) => {

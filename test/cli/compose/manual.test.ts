@@ -1,10 +1,10 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { readServiceSpec } from '../../../src/api/index.ts';
 import { packageRoot } from '../../../src/base/io/package-root.ts';
 import { loadCompose, toStack } from '../../../src/cli/compose/load.ts';
-import { labelWarnings } from '../../../src/model/label-problems.ts';
-import type { Labels } from '../../../src/model/swarm-model.ts';
+import { listServiceMistakes } from '../../../src/model/service-mistakes.ts';
 import { exactly } from '../../support/exactly.ts';
 
 const folder = t.testdir({});
@@ -28,7 +28,9 @@ function listWarnings(text: string): string[] {
   const env = { DB_PASSWORD: 'given' };
   const loaded = loadCompose({ paths: [path], env, warn, stack: 'shop' });
   for (const { spec } of toStack(loaded, 'shop', warn).services)
-    warnings.push(...labelWarnings('service', spec['Labels'] as Labels));
+    // An excerpt need not show the port or the name to which its labels apply.
+    for (const { kind, describe } of listServiceMistakes(readServiceSpec(spec)))
+      if (kind !== 'idle' || !text.startsWith(SERVICE)) warnings.push(describe());
   return warnings;
 }
 

@@ -130,6 +130,9 @@ t.test('an earlier version of a task is outdated only by a change that affects i
   check('a label', 'false', older('t@a running', { serviceLabels: { team: 'x' } }));
   check('ports', 'true', older('t@a running', PUBLISHED));
   check('the role of its socket', 'true', older('t@a running', VIEWER));
+  check('the role that a rollback has kept', 'true', {
+    tasks: [task('t@a running', { spec: buildService().spec.task, ...VIEWER })],
+  });
   check('constraints that its node meets', 'false', avoiding('b'));
   check('constraints that it does not', 'true', avoiding('a'));
   check('constraints, before it has a node', 'true', { ...avoiding('b'), ...older('t pending') });

@@ -381,21 +381,24 @@ export const CASES: Readonly<Record<string, Case>> = {
       return bed.create('crowd', '--network narrow --replicas 3 host sleep 999');
     },
   },
-  'a mistyped label': {
+  'a label that an update has left idle': {
     repairs: 'label_ignored',
     code: 'label_ignored',
-    severity: 'warning',
+    severity: 'note',
     object: 'web',
-    summary: /^service web: label shoal.balanse is unknown.*did you mean shoal.balance/,
-    cause: (bed) =>
-      pasted(bed.sh('node1', 'shoal service update -d --label-add shoal.balanse=x web')),
+    summary: /^service web: label shoal.balance.weights has no effect/,
+    async cause(bed) {
+      const update = (flags: string) => bed.sh('node1', `shoal service update -d ${flags} web`);
+      await update('--label-add shoal.balance=wrr --label-add shoal.balance.weights=1=2');
+      return pasted(update('--label-rm shoal.balance'));
+    },
   },
-  'a rule on the containers': {
+  'a rule with a mistyped source': {
     code: 'policy_ineffective',
     severity: 'warning',
     object: 'naive',
-    summary: /^service naive: shoal.accept is a label of its containers/,
-    cause: (bed) => bed.create('naive', '--container-label shoal.accept=none host sleep 999'),
+    summary: /^service naive: the rule 'weeb' names no service/,
+    cause: (bed) => bed.create('naive', '--label shoal.accept=weeb host sleep 999'),
   },
   'flows in the mode audit': {
     code: 'policy_audit',

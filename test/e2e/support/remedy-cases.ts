@@ -195,6 +195,23 @@ async function joinNode3(bed: Bed, flags = ''): Promise<void> {
 
 const findOldSkipReason = () => (hasReleasedSource('0.6') ? undefined : 'needs the commit of 0.6');
 
+/** Makes node3 a swarm of its own, with a network that release 0.6 has created. */
+async function storeOldNetwork(bed: Bed, network: object) {
+  await takeOutNode3(bed);
+  await bed.lab.lab.stopAgent('node3');
+  const old = await startOldAgent(bed, (argv) => bed.lab.lab.commandIn('node3', argv));
+  await old.run('swarm init');
+  const client = new AgentClient(join(old.dataDir, 'sock'), EVENT_TIMEOUT_MS);
+  await client.call('POST', '/networks/create', { Driver: 'overlay', ...network });
+  await old.agent.stop();
+  const restore = await bed.restart('node3', { extraFlags: ['--data-dir', old.dataDir] });
+  return async () => {
+    await bed.sh('node3', 'shoal swarm leave --force');
+    await restore();
+    await joinNode3(bed);
+  };
+}
+
 /** Starts an agent of release 0.6. @param within Returns the command line that runs a program on its host. */
 async function startOldAgent(bed: Bed, within: (argv: string[]) => readonly string[]) {
   const program = [process.execPath, join(buildReleased('0.6'), 'dist/main.js')];
@@ -852,15 +869,6 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
     },
     follow: 'shoal network rm office',
   },
-  'a misspelled option for encryption': {
-    row: 'label_ignored/encryption',
-    text: /^network plain: it is NOT encrypted/,
-    async cause(bed) {
-      await bed.lab.createNetwork('plain', { Options: { encrypt: '' } });
-      return () => shoal(bed, 'network rm plain');
-    },
-    follow: 'shoal swarm update',
-  },
   'a preference for an uplink that is not listed': {
     row: 'label_ignored/uplink',
     text: /^the label shoal.preferred-uplink of node2/,
@@ -1340,22 +1348,6 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
     },
     follow: RESTART,
   },
-  'a mistyped label in the configuration of an agent': (() => {
-    let file = '';
-    return {
-      row: 'label_ignored/agent',
-      text: /^node3: .*shoal\.zoen/,
-      isAlone: true,
-      cause(bed) {
-        file = write(bed, 'agent.json', JSON.stringify({ label: ['shoal.zoen=a'] }));
-        return bed.restart('node3', { extraFlags: ['--config', file] });
-      },
-      follow(paste) {
-        writeFileSync(file, '{}');
-        return paste('shoal reload', { on: 'node3' });
-      },
-    };
-  })(),
   'an old certificate': ageCertificate('certificate_expiry/soon', /--tls-cert expires in/, 85),
   'an expired certificate': ageCertificate('certificate_expiry/expired', /--tls-cert expired/, 95),
   'a certificate from the future': ageCertificate(
@@ -1514,30 +1506,24 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
     isAlone: true,
     findSkipReason: findOldSkipReason,
     async cause(bed) {
-      await takeOutNode3(bed);
-      await bed.lab.lab.stopAgent('node3');
-      const old = await startOldAgent(bed, (argv) => bed.lab.lab.commandIn('node3', argv));
-      await old.run('swarm init');
-      const network = {
-        Name: 'mill',
-        Driver: 'overlay',
-        Labels: { 'shoal.routes': '203.0.113.0/24 via node3' },
-      };
-      await new AgentClient(join(old.dataDir, 'sock'), EVENT_TIMEOUT_MS).call(
-        'POST',
-        '/networks/create',
-        network,
-      );
-      await old.agent.stop();
       await addHostRoute(bed, 'node3', '203.0.113.0/24');
-      const restore = await bed.restart('node3', { extraFlags: ['--data-dir', old.dataDir] });
+      const Labels = { 'shoal.routes': '203.0.113.0/24 via node3' };
+      const restore = await storeOldNetwork(bed, { Name: 'mill', Labels });
       return async () => {
-        await bed.sh('node3', 'shoal swarm leave --force; ip route del 203.0.113.0/24');
+        await bed.sh('node3', 'ip route del 203.0.113.0/24');
         await restore();
-        await joinNode3(bed);
       };
     },
     follow: fill('shoal network update', { ROUTE: '"203.0.113.0/24 via node3"' }),
+  },
+  'a misspelled option for encryption that release 0.6 has stored': {
+    row: 'label_ignored/encryption',
+    text: /^network plain: it is NOT encrypted/,
+    at: 'node3',
+    isAlone: true,
+    findSkipReason: findOldSkipReason,
+    cause: (bed) => storeOldNetwork(bed, { Name: 'plain', Options: { encrypt: '' } }),
+    follow: 'shoal swarm update',
   },
   'a vxlan device on the data port': {
     row: 'port_taken/vxlan',

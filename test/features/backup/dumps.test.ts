@@ -13,6 +13,7 @@ import { serviceWarnings } from '../../../src/api/core/service-spec.ts';
 import { nameStaged } from '../../../src/features/backup/restore/core/staging.ts';
 import { Workspace } from '../../../src/features/backup/restore/node/workspace.ts';
 import { openHostStore } from '../../../src/features/volumes/storage/stores.ts';
+import { serviceLabelRefusal } from '../../../src/model/service-mistakes.ts';
 import type { ServiceSpec } from '../../../src/model/service-model.ts';
 import { scratch } from '../../e2e/support/lab.ts';
 
@@ -109,7 +110,7 @@ t.test('a deployment warns about backup labels that would lose data', async (t) 
       mode: { kind: 'replicated', replicas: 1 },
       task: { container: { image: 'db', mounts } },
     };
-    return serviceWarnings(spec, []).join('\n');
+    return serviceLabelRefusal(spec) ?? serviceWarnings(spec, []).join('\n');
   };
   const commands = { dump: 'a', restore: 'b' };
   t.equal(warn({ exclude: '/' }), '');
@@ -121,13 +122,16 @@ t.test('a deployment warns about backup labels that would lose data', async (t) 
   t.match(warn({ dump: 'a', files: '/srv' }), /add the label shoal.backup.restore/);
   t.match(
     warn({ exclude: '/data,/dat' }),
-    /^service db: \/dat in label shoal.backup.exclude matches no/,
+    /^label shoal.backup.exclude has \/dat, which matches no/,
   );
   t.equal(warn({ files: '/data/sub' }), '');
   for (const files of ['/dat/sub', '/shared/sub'])
-    t.match(warn({ files }), /shoal.backup.files matches no mount/);
-  t.match(warn({ files: '/data/sub', exclude: '/data' }), /shoal.backup.files matches no mount/);
-  t.match(warn({ exclude: '/data/sub' }), /shoal.backup.exclude matches no mount/);
+    t.match(warn({ files }), /shoal.backup.files has .* matches no mount/);
+  t.match(
+    warn({ files: '/data/sub', exclude: '/data' }),
+    /shoal.backup.files has .* matches no mount/,
+  );
+  t.match(warn({ exclude: '/data/sub' }), /shoal.backup.exclude has .* matches no mount/);
 });
 
 t.test('a deployment warns if an excluded mount is inside a saved one', async (t) => {

@@ -55,7 +55,7 @@ t.test('only the mounts that the label selects are read in place', async (t) => 
   t.strictSame(describe('/srv/photos/2024'), {
     flags: [undefined, undefined],
     warnings: [
-      "/srv/photos/2024 in label shoal.backup.in-place matches no mount: name a mount's target",
+      '/srv/photos/2024 in label shoal.backup.in-place matches no mount, unless it is a VOLUME of the image',
     ],
   });
 });

@@ -3,7 +3,6 @@ import ipaddr from 'ipaddr.js';
 import t from 'tap';
 import {
   lostProtectionWarnings,
-  protectionRefusal,
   protectionWarnings,
 } from '../../../src/api/core/name-protection.ts';
 import { parseRanges } from '../../../src/base/address-ranges.ts';
@@ -13,6 +12,7 @@ import { formatRange, matchRanges } from '../../../src/features/https/core/addre
 import { readHtpasswd } from '../../../src/features/https/core/htpasswd.ts';
 import { listRoutedPorts } from '../../../src/model/https/http-routes.ts';
 import { labelRefusal } from '../../../src/model/label-problems.ts';
+import { serviceLabelRefusal } from '../../../src/model/service-mistakes.ts';
 import type { Labels } from '../../../src/model/swarm-model.ts';
 import { serviceSpec } from '../../control/store/core/commands.ts';
 import { ACCOUNT } from '../../e2e/support/https.ts';
@@ -97,9 +97,8 @@ t.test('each name has a port and a protocol', async (t) => {
       t.match(labelRefusal('service', { [`shoal.http.${name}`]: value }), 'is not valid', value);
 });
 
-t.test('a misspelt or misplaced protection is refused', async (t) => {
-  const specOf = (labels: Labels, ofContainer: Labels = {}) =>
-    serviceSpec('web', { labels, task: { container: { image: 'host', labels: ofContainer } } });
+t.test('a misspelt protection is refused', async (t) => {
+  const specOf = (labels: Labels) => serviceSpec('web', { labels });
   for (const [key, meant] of Object.entries({
     'shoal.alow-from': 'shoal.allow-from',
     'shoal.http.allow-from': 'shoal.allow-from',
@@ -107,22 +106,13 @@ t.test('a misspelt or misplaced protection is refused', async (t) => {
     'shoal.http.auht': 'shoal.http.auth',
     'shoal.http.basic-auth': 'shoal.http.auth',
     'Shoal.HTTP.Auth': 'shoal.http.auth',
-  })) {
-    const spec = specOf({ ...HOST, [key]: 'x' });
-    t.match(protectionRefusal(spec), `would be unprotected: set ${meant} on`, key);
-    t.equal(protectionRefusal(spec, spec), undefined, 'a stored one stays');
-    t.equal(protectionRefusal(specOf({ [key]: 'x' })), undefined);
-  }
+  }))
+    t.match(serviceLabelRefusal(specOf({ ...HOST, [key]: 'x' })), `did you mean ${meant} (`, key);
   const auth = { 'shoal.http.auth': 'users' };
-  t.match(protectionRefusal(specOf(HOST, auth)), 'no effect on a container');
-  t.equal(protectionRefusal(specOf({ ...HOST, ...auth }, auth)), undefined);
-  t.equal(
-    protectionRefusal(specOf({ ...HOST, 'shoal.http.path': '/a', 'shop.auth': '' })),
-    undefined,
-  );
+  const ports = [{ protocol: 'tcp', targetPort: 80, publishMode: 'ingress' }] as const;
   t.match(
-    protectionWarnings(specOf({ ...HOST, 'shoal.rate': '1/s' })),
-    exactly(['no effect on a host name']),
+    protectionWarnings({ ...specOf({ ...HOST, ...auth }), endpoint: { mode: 'vip', ports } }),
+    exactly(['protects only host names']),
   );
   t.match(
     lostProtectionWarnings('web', { ...HOST, ...auth }, HOST),

@@ -5,9 +5,8 @@ import { checkPolicies } from '../../../src/features/policy/node/flow-report.ts'
 import { findProblems } from '../../../src/features/problems.ts';
 import { checkedSwarmOf } from '../../../src/health/diagnose/node/policy-check.ts';
 import type { RefusedFlow } from '../../../src/health/problems/index.ts';
-import type { UpdateState } from '../../../src/model/service-model.ts';
-import type { Labels } from '../../../src/model/swarm-model.ts';
-import { statusOf } from '../../control/support.ts';
+import type { ServiceObject, TaskSpec } from '../../../src/model/service-model.ts';
+import type { Labels, NetworkId } from '../../../src/model/swarm-model.ts';
 import { ago, makeFacts, makeService, makeTask, reporting } from '../../health/problems/facts.ts';
 import { exactly } from '../../support/exactly.ts';
 
@@ -89,7 +88,7 @@ t.test('status and check know the networks that the proxy joins', async (t) => {
   } as unknown as SwarmView;
   t.strictSame(
     checkPolicies(swarm).map(({ name }) => name),
-    ['agent', 'db'],
+    ['db'],
   );
   for (const [from, to, verdict] of [
     ['shoal-http', 'web:80', 'allowed'],
@@ -105,39 +104,28 @@ t.test('status and check know the networks that the proxy joins', async (t) => {
     );
 });
 
-t.test('an automatic rollback says what it has done to the policy', async (t) => {
-  const find = (labels: Labels, serviceLabels: Labels, state = 'rollback_completed') => {
-    const tasks = [
-      makeTask('running', 900),
-      makeTask('failed', 50, { specVersion: 2, serviceLabels }),
-    ];
-    const updateStatus = statusOf(state as UpdateState, {
-      startedAtMs: ago(60),
-      completedAtMs: ago(40),
-    });
-    const service = { ...makeService(tasks, 1, { specVersion: 1, updateStatus }), labels };
-    return findProblems(makeFacts({}, { services: [service] })).problems.find(({ code }) =>
-      code.startsWith('update_'),
+t.test('the status lists a stored policy that is not in effect', async (t) => {
+  const find = (labels: Labels, task: Partial<TaskSpec>) => {
+    const service = makeService([makeTask('running', 900)], 1);
+    const stored = service.stored as ServiceObject;
+    const spec = { ...stored.spec, labels, task: { ...stored.spec.task, ...task } };
+    const services = [{ ...service, labels, stored: { ...stored, spec } }];
+    return findProblems(makeFacts({}, { services })).problems.find(
+      ({ code }) => code === 'label_ignored',
     );
   };
   const rule = { 'shoal.accept': 'api' };
-  t.match(find(rule, rule), { severity: 'note', summary: /rolled back$/ });
-  t.match(find({}, rule), {
+  t.equal(find(rule, {}), undefined);
+  t.match(find({}, { container: { image: 'web', labels: rule } }), {
     severity: 'warning',
-    summary: /rolled back together with its network policy$/,
-    evidence: exactly([
-      /a new task failed/,
-      /change of shoal.accept$/,
-      /incoming flows from enforce to off/,
-    ]),
+    summary: /shoal.accept has no effect on a container/,
+    remedy: /--container-label-rm shoal.accept web/,
   });
-  t.match(find({ 'shoal.accept': 'any' }, rule), { severity: 'note', summary: /policy$/ });
-  t.match(find({}, { 'shoal.docker-socket': 'viewer' }), {
+  t.match(find(rule, { networks: [{ target: 'host' as NetworkId }] }), {
     severity: 'warning',
-    summary: /together with its socket's role$/,
-    evidence: exactly([/a new task failed/, /viewer is undone, so the socket has full access/]),
+    summary: /shoal.accept has no effect on the network host/,
   });
-  t.match(find({}, rule, 'rollback_paused')?.evidence.join(), /from enforce to off/);
+  t.match(find({ 'shoal.http.path': '/a' }, {}), { severity: 'note', remedy: /--label-rm/ });
 });
 
 t.test('an absent agent names the services that drop new clients meanwhile', async (t) => {

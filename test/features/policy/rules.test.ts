@@ -3,7 +3,6 @@ import {
   lostPolicyWarnings,
   weakerDefaultWarnings,
 } from '../../../src/api/core/policy-warnings.ts';
-import { serviceWarnings } from '../../../src/api/core/service-spec.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { formatCheck } from '../../../src/features/policy/cli/command.ts';
 import {
@@ -249,14 +248,4 @@ t.test('an update that drops the labels of policy gives a warning', async (t) =>
     exactly([/^the swarm's default .* from enforce to off/]),
   );
   t.strictSame(weakerDefaultWarnings(mode('audit'), rule), []);
-});
-
-t.test('a rule on the network host gives a warning', async (t) => {
-  const warnings = (target: string) => {
-    const task = { container: { image: 'nginx' }, networks: [{ target }] };
-    const spec = { name: 'web', labels: { 'shoal.reach': 'none' }, mode: { kind: 'global' }, task };
-    return serviceWarnings(spec as never, []);
-  };
-  t.match(warnings('host'), exactly([/shoal.reach has no effect on the network host/]));
-  t.strictSame(warnings('mesh'), []);
 });

@@ -226,30 +226,25 @@ t.test('prints an override with its period and its nodes', async (t) => {
   t.match(whole, "--label-add 'shoal.accept=service:shop_db:80/tcp' api\n");
 });
 
-t.test('finds rules that name nothing, and labels in the wrong place', async (t) => {
-  const service = (name: string, labels: Labels, networkIds = ['back'], containerLabels = {}) => ({
+t.test('finds rules that name nothing', async (t) => {
+  const service = (name: string, labels: Labels, networkIds = ['back']) => ({
     name,
     labels: { ...SHOP, ...labels },
     networkIds,
-    containerLabels,
   });
   const flaws = findPolicyFlaws(
     [
       service('shop_db', {
         'shoal.accept': 'api,apu:1,web,nightly,stack:shop,stack:shoq,container:x,any:1',
       }),
-      service('shop_api', {}, ['front', 'back'], { 'shoal.accept': 'web', other: '' }),
+      service('shop_api', {}, ['front', 'back']),
       service('shop_web', {}, ['front']),
-      service('shop_agent', { 'shoal.reach': 'none' }, ['host']),
-      service('shop_exempt', { 'shoal.policy': 'off' }, ['host']),
     ],
     [{ scope: 'swarm', name: 'swarm', labels: { 'shoal.accept': 'web,all' } }],
   );
   t.match(
     flaws.map(({ name, text, remedy, isMistake }) => `${isMistake} ${name}: ${text}; ${remedy}`),
     exactly([
-      /^true shop_api: shoal.accept is a label of its containers/,
-      /^true shop_agent: it uses the host network, where shoal.reach cannot protect it/,
       /^true shop_db: the rule 'apu:1\/tcp' names no service that exists; did you mean api\?/,
       /^false shop_db: the rule 'web' has no effect, because shop_web shares no network/,
       /^false shop_db: the rule 'nightly' names no service that exists; deploy nightly/,
@@ -258,5 +253,5 @@ t.test('finds rules that name nothing, and labels in the wrong place', async (t)
       /^true swarm: the rule 'all' names no service that exists; did you mean any\?/,
     ]),
   );
-  t.equal(flaws.length, 8);
+  t.equal(flaws.length, 6);
 });

@@ -1,5 +1,4 @@
-import { labelWarnings } from '../../../model/label-problems.ts';
-import type { ConfigObject, Labels, SecretObject } from '../../../model/swarm-model.ts';
+import type { ConfigObject, SecretObject } from '../../../model/swarm-model.ts';
 import { type ApiBackend, requireManager } from '../../core/backend.ts';
 import { blobViolations } from '../../core/deployer/objects.ts';
 import { parseFilters } from '../../core/filters.ts';
@@ -69,15 +68,12 @@ function routesOf<Blob extends SecretObject | ConfigObject>(
   const root = `/${kind.name}s` as const;
   const find = (ref: string): Blob =>
     resolve(kind.name, ref, kind.list(), ({ spec }) => [spec.name]);
-  const describeLabels = (name: string, labels: Labels) =>
-    labelWarnings(kind.name, labels).map((text) => `${kind.name} ${name}: ${text}`);
   const createRoute = routeWith({ refusalContext: () => ({ byControlPlane: true }) });
   return [
     createRoute('POST', `${root}/create`, async (call) => {
       const { spec, data } = readBlob(await call.body());
       assertWithinScope(backend, call.caller, (scope) => blobViolations(scope, spec));
       const id = await kind.create(spec, data);
-      call.warn(describeLabels(spec.name, spec.labels));
       return json({ ID: id }, 201);
     }),
     readingRoute('GET', root, (call) => {
@@ -93,7 +89,6 @@ function routesOf<Blob extends SecretObject | ConfigObject>(
       const changed = { ...spec, labels: update.labels };
       assertWithinScope(backend, call.caller, (scope) => blobViolations(scope, changed, spec));
       await kind.update(id, version, update);
-      call.warn(describeLabels(spec.name, update.labels));
       return empty();
     }),
     changingRoute('DELETE', `${root}/:id`, async (call) => {

@@ -1,6 +1,6 @@
 import { errorCode } from '../../../base/error.ts';
 import { listSome } from '../../../base/list-some.ts';
-import { labelCaveats, labelWarnings } from '../../../model/label-problems.ts';
+import { labelCaveats } from '../../../model/label-problems.ts';
 import { mtuWarnings, optionWarnings } from '../../../model/network-options.ts';
 import {
   isGatewayAttachment,
@@ -117,7 +117,6 @@ export function networkRoutes(backend: ApiBackend): Route[] {
           ...[
             ...optionWarnings(network),
             ...mtuWarnings(network, backend.networkMtuBytes?.(network)),
-            ...labelWarnings('network', spec.labels),
             ...labelCaveats(spec.labels),
           ].map((text) => `network ${spec.name}: ${text}`),
         ];

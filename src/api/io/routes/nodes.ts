@@ -1,4 +1,5 @@
-import { labelWarnings } from '../../../model/label-problems.ts';
+import { labelRefusal } from '../../../model/label-problems.ts';
+import { invalidRequest } from '../../../model/swarm-error.ts';
 import type { NodeView } from '../../../model/swarm-model.ts';
 import { isUntrusted } from '../../../model/untrusted.ts';
 import { type ApiBackend, requireManager } from '../../core/backend.ts';
@@ -33,6 +34,9 @@ export function nodeRoutes(backend: ApiBackend): Route[] {
       const manager = requireManager(backend);
       const before = find(call.param('id'));
       const { id } = before;
+      // This is no rule of the store, because a rebuild gives a new node all the labels of a former one.
+      const refusal = labelRefusal('node', spec.labels, before.spec.labels);
+      if (refusal !== undefined) throw invalidRequest(refusal);
       await updateSpec(
         backend,
         version,
@@ -40,11 +44,7 @@ export function nodeRoutes(backend: ApiBackend): Route[] {
         (current) => manager.updateNode(id, current, spec),
       );
       const isMarked = isUntrusted({ spec }) && !isUntrusted(before);
-      call.warn([
-        ...labelWarnings('node', spec.labels),
-        ...(isMarked ? [MARKED_LATE] : []),
-        ...manager.warnOfDrain(id),
-      ]);
+      call.warn([...(isMarked ? [MARKED_LATE] : []), ...manager.warnOfDrain(id)]);
       return empty();
     }),
   ];

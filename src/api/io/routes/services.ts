@@ -29,7 +29,7 @@ import { type ApiBackend, requireManager } from '../../core/backend.ts';
 import { withStoredForm } from '../../core/equal-spec.ts';
 import { parseFilters } from '../../core/filters.ts';
 import { labelPatternWarnings, withLabelPatterns } from '../../core/label-patterns.ts';
-import { lostProtectionWarnings } from '../../core/name-protection.ts';
+import { keptProtectionWarnings, lostProtectionWarnings } from '../../core/name-protection.ts';
 import { flagOf, requestedVersion } from '../../core/parameters.ts';
 import { lostPolicyWarnings } from '../../core/policy-warnings.ts';
 import { resolve } from '../../core/references.ts';
@@ -49,7 +49,6 @@ import {
   serviceWarnings,
   withDefaults,
 } from '../../core/service-spec.ts';
-import { lostRoleWarnings } from '../../core/socket-spec.ts';
 import { StackFiles } from '../../core/stack-files.ts';
 import { badRequest, conflict } from '../../wire/errors.ts';
 import { goText } from '../../wire/go-json.ts';
@@ -169,12 +168,24 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     return withNetworkIds(backend, withScheduleDefaults(spec));
   }
 
+  /** Returns the service's specs in the stack's releases, if the request is part of a rollback of that stack. */
+  function listReleased({ turn }: Call, name: string): ServiceSpec[] {
+    const stack =
+      turn &&
+      requireManager(backend)
+        .stacks()
+        .find((one) => one.turn?.id === turn.id);
+    if (stack?.turn?.origin.kind !== 'rollback') return [];
+    const specs = stack.releases.flatMap(({ services }) => services.map(({ spec }) => spec));
+    return specs.filter((spec) => spec.name === name);
+  }
+
   async function create(call: Call): Promise<Reply> {
     const spec = withLabelPatterns(await specOf(call));
     const auth = authOf(call);
     for (let attempt = 1; ; attempt++) {
       const named = spec.name === '' ? { ...spec, name: randomName(randomInt) } : spec;
-      checkServiceSpec(named);
+      checkServiceSpec(named, undefined, listReleased(call, named.name));
       checkImageMounts(call.version, named);
       await admitService(backend, call.caller, named, auth.encoded);
       const ofData = (await backend.prepareService?.(named, fileOf(call, named))) ?? [];
@@ -206,7 +217,8 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     const scheduled = withScheduleDefaults(keepSchedule(service.spec, requested));
     const spec = withLabelPatterns(withStoredForm(scheduled, service), service.spec);
     const asked = updateOf(call, spec, service);
-    checkServiceSpec(spec, service.spec);
+    const released = listReleased(call, spec.name);
+    checkServiceSpec(spec, service.spec, released);
     checkImageMounts(call.version, spec, service.spec);
     const change = await admitUpdate(backend, call.caller, service, asked);
     const manager = requireManager(backend);
@@ -220,23 +232,25 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
       (current) => manager.updateService(service.id, current, change, call.turn),
     );
     await onWritten(call, service.id, applied);
+    const isRollback = change.rollback || released.length > 0;
+    const { labels } = (isRollback && manager.service(service.id)?.spec) || applied;
     const all = [
       ...warnings,
       ...ofData,
+      ...keptProtectionWarnings(applied.name, applied.labels, labels),
       ...labelPatternWarnings(applied),
       ...cutoverWarnings(service.spec, applied),
       ...importWarnings(service.spec, applied),
-      ...lostProtectionWarnings(applied.name, service.spec.labels, applied.labels),
+      ...lostProtectionWarnings(applied.name, service.spec.labels, labels),
       ...lostScheduleWarnings(service.spec, change.rollback ? applied : requested),
-      ...lostRoleWarnings(applied.name, service.spec.labels, applied.labels),
-      ...lostPolicyWarnings(applied.name, service.spec.labels, applied.labels, {
+      ...lostPolicyWarnings(applied.name, service.spec.labels, labels, {
         networks: listNetworks(applied).map(
           ({ target }) => backend.networks().find(({ id }) => id === target)?.spec.labels ?? {},
         ),
         swarm: backend.swarm().cluster?.spec.labels ?? {},
       }),
     ];
-    return json({ Warnings: warningsJson(all, applied) });
+    return json({ Warnings: warningsJson(all, { ...applied, labels }) });
   }
 
   const refusalContext = () => ({ byControlPlane: true, isServiceSpec: true });

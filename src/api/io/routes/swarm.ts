@@ -1,5 +1,5 @@
-import { labelWarnings } from '../../../model/label-problems.ts';
-import { SwarmError } from '../../../model/swarm-error.ts';
+import { labelRefusal } from '../../../model/label-problems.ts';
+import { invalidRequest, SwarmError } from '../../../model/swarm-error.ts';
 import type { ClusterObject, NodeView } from '../../../model/swarm-model.ts';
 import { type ApiBackend, requireManager } from '../../core/backend.ts';
 import { flagOf, requestedVersion } from '../../core/parameters.ts';
@@ -52,10 +52,7 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
       await updateSpec(backend, version, requireCluster, (current) =>
         manager.updateCluster(current, spec, rotation),
       );
-      call.warn([
-        ...labelWarnings('swarm', spec.labels),
-        ...weakerDefaultWarnings(before, spec.labels),
-      ]);
+      call.warn(weakerDefaultWarnings(before, spec.labels));
       return empty();
     }),
     readingRoute('GET', '/swarm/unlockkey', () => {
@@ -65,8 +62,10 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
     }),
     replacingRoute('POST', '/swarm/init', async (call) => {
       const request = readInit(await call.body());
+      // A recovery compares the labels with those of the swarm that it finds.
+      const refusal = !request.forceNewCluster && labelRefusal('swarm', request.spec.labels);
+      if (refusal) throw invalidRequest(refusal);
       const nodeId = await backend.init(request);
-      call.warn(labelWarnings('swarm', request.spec.labels));
       const { availability = 'active' } =
         backend.manager?.nodes().find(({ id }) => id === nodeId)?.spec ?? {};
       if (request.forceNewCluster && availability !== request.availability)

@@ -38,7 +38,6 @@ const BASE64 = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$
 
 export function createBlob(state: ReadonlyState, kind: BlobKind, command: Create): Decision {
   const { id, spec, data } = command;
-  checkLabels(kind, spec.labels);
   checkBlob(kind, spec, data);
   if (state[`${kind}ByName`](spec.name) !== undefined)
     throw refuse(
@@ -52,6 +51,7 @@ export function createBlob(state: ReadonlyState, kind: BlobKind, command: Create
 
 export function checkBlob(kind: BlobKind, spec: SecretSpec, data: string): void {
   checkSpec(spec);
+  checkLabels(kind, spec.labels);
   checkData(kind, data);
 }
 

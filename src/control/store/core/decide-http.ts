@@ -5,7 +5,6 @@ import {
   findPortConflict,
   findProxyPort,
   findSpecFault,
-  keepProtections,
 } from '../../../model/https/http-checks.ts';
 import {
   findInStack,
@@ -151,11 +150,6 @@ export function usesInLabels(
   secretId: string,
 ): boolean {
   return listSecrets(labels).some(({ name }) => findSecret(state, labels, name) === secretId);
-}
-
-/** Returns the spec that an automatic rollback restores. */
-export function withProtections(spec: ServiceSpec, failed: ServiceSpec): ServiceSpec {
-  return { ...spec, labels: keepProtections(spec.labels, failed.labels) };
 }
 
 /** Attaches each task of a proxy to the networks of the routes, as far as they have addresses, and to no others. */

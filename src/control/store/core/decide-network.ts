@@ -25,7 +25,6 @@ import {
   newMeta,
   secretsOf,
 } from './decision.ts';
-import { checkLabels } from './label-checks.ts';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.ts';
 import { checkNetworkSpec, INGRESS_VNI, lowestFreeVni } from './network-spec.ts';
 import { listFormerSubnets } from './pinned-addresses.ts';
@@ -44,7 +43,6 @@ export function createNetwork(
   command: CommandOf<'network_create'>,
 ): Decision {
   const { spec } = command;
-  checkLabels('network', spec.labels);
   const { mtuBytes, vni: wantedVni, isEncrypted } = checkNetworkSpec(spec);
   const { requiresEncryption } = clusterOf(state);
   if (requiresEncryption && !isEncrypted && spec.driverOptions[OPTION_ENCRYPTED] !== undefined)

@@ -21,7 +21,6 @@ import {
   newMeta,
   touched,
 } from './decision.ts';
-import { checkLabels } from './label-checks.ts';
 import { checkSpecSize } from './limits.ts';
 import { renameNode } from './node-names.ts';
 import { exhausted, precondition, refuse } from './refuse.ts';
@@ -69,7 +68,6 @@ export function updateNode(state: ReadonlyState, command: CommandOf<'node_update
     command.spec,
     'the description of the node is too large: use fewer or shorter labels',
   );
-  checkLabels('node', command.spec.labels, node.spec.labels);
   checkRole(state, node, command.spec);
   const updated = { ...touched(state, node, command.atMs), spec: command.spec };
   // The new spec may approve a refused name.

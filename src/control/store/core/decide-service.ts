@@ -1,5 +1,6 @@
 import { keepSchedule } from '../../../model/job-schedule.ts';
 import { readLabel } from '../../../model/labels.ts';
+import { keepProtections } from '../../../model/rollback-protections.ts';
 import {
   type ConfigReference,
   PREDEFINED_NETWORKS,
@@ -20,13 +21,14 @@ import {
   REFUSED_ROLLBACK_REMEDY,
 } from '../../../model/updates/texts.ts';
 import { checkCapacity, checkRoomForService } from './capacity.ts';
-import { checkHttp, withProtections } from './decide-http.ts';
+import { checkHttp } from './decide-http.ts';
 import { respecifyJob, withdrawRun } from './decide-job.ts';
 import { isRepeatedSpec, isStackRollback } from './decide-release.ts';
 import {
   type CommandOf,
   change,
   checkVersion,
+  clusterOf,
   type Decision,
   existing,
   newMeta,
@@ -132,7 +134,9 @@ export function updateService(
   }
   checkAuth(registryAuth);
   const row = serviceOf(state, id);
-  const spec = keepSchedule(row.spec, command.spec ?? previousOf(row, command.isForced));
+  const wanted = keepSchedule(row.spec, command.spec ?? previousOf(row, command.isForced));
+  const isRollback = command.spec === undefined || isStackRollback(state, command);
+  const spec = isRollback ? withProtections(state, wanted, row) : wanted;
   checkCapacity(state, spec, row);
   const ports = allocatePorts(state, spec, row);
   if (command.spec !== undefined) checkChange(row, command.spec);
@@ -188,6 +192,15 @@ function previousOf(row: ServiceObject, isForced = false): ServiceSpec {
   throw precondition(
     `service ${name}: ${NO_ROLLBACK_TARGET}: deploy the version that you want, or ${adviseOnForcedRollback(name)}`,
   );
+}
+
+function withProtections(state: ReadonlyState, restored: ServiceSpec, row: ServiceObject) {
+  return keepProtections(restored, row.spec, {
+    networks: networksOf(restored).map(
+      ({ target }) => state.row('network', target)?.spec.labels ?? {},
+    ),
+    swarm: clusterOf(state).spec.labels,
+  });
 }
 
 function withNewSpec(row: ServiceObject, spec: ServiceSpec): ServiceObject {
@@ -351,7 +364,7 @@ export function rollBackService(
   if (row?.previousSpec === undefined || row.specVersion !== specVersion || !updateStatus)
     return { id, changes: [] };
   try {
-    return restorePreviousSpec(state, row, withProtections(row.previousSpec, row.spec), {
+    return restorePreviousSpec(state, row, withProtections(state, row.previousSpec, row), {
       ...command,
       updateStatus,
     });

@@ -1,5 +1,11 @@
-import { OPTION_ENCRYPTED, OPTION_MTU, OPTION_VNI_LIST } from '../../../model/network-options.ts';
+import {
+  OPTION_ENCRYPTED,
+  OPTION_MTU,
+  OPTION_VNI_LIST,
+  optionRefusal,
+} from '../../../model/network-options.ts';
 import type { NetworkSpec } from '../../../model/swarm-model.ts';
+import { checkLabels } from './label-checks.ts';
 import { checkSpecSize } from './limits.ts';
 import { invalid, unsupported } from './refuse.ts';
 
@@ -36,6 +42,9 @@ export function checkNetworkSpec(spec: NetworkSpec) {
     throw invalid(`IPAM driver ${spec.ipamDriver} is unknown: use the default one`);
   if (spec.ingress && spec.attachable) throw invalid('ingress network cannot be attachable');
   if (spec.ingress && spec.internal) throw invalid('ingress network cannot be internal');
+  checkLabels('network', spec.labels);
+  const refusal = optionRefusal(spec.driverOptions);
+  if (refusal !== undefined) throw invalid(refusal);
   return {
     ...mtuOf(spec.driverOptions[OPTION_MTU]),
     ...vniOf(spec.driverOptions[OPTION_VNI_LIST]),

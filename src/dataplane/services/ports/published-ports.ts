@@ -2,7 +2,7 @@ import type { BindTo } from '../../../base/address-ranges.ts';
 import { compareText, MultiMap } from '../../../base/collections.ts';
 import { OPEN_ACCESS, readAccess } from '../../../model/access-labels.ts';
 import { portKeyOf } from '../../../model/floating-addresses.ts';
-import { invalidLabelWarnings } from '../../../model/label-problems.ts';
+import { listLabelMistakes } from '../../../model/label-problems.ts';
 import { readLabel } from '../../../model/labels.ts';
 import { PUBLISHED_PORTS_MAX } from '../../../model/service-model.ts';
 import { hashText } from '../../core/hash.ts';
@@ -83,8 +83,8 @@ export function derivePublishedPorts(inputs: IngressInputs) {
     const { access, bind = inputs.bind } = readAccess(service.labels);
     const clientAddress = readLabel('shoal.client-address', service.labels);
     read.set(service.id, { access, bind, clientAddress });
-    for (const text of invalidLabelWarnings('service', service.labels))
-      problems.push(`service ${service.name}: ${text}`);
+    for (const { kind, describe } of listLabelMistakes('service', service.labels))
+      if (kind === 'invalid') problems.push(`service ${service.name}: ${describe()}`);
     if (service.ports.length === 0) continue;
     const balance = balanceOfLabels(service.labels);
     const addresses = readLabel('shoal.address', service.labels);

@@ -1,9 +1,9 @@
-/** This file finds labels of policy that are valid, but do not do what their author has meant. */
+/** Finds the rules of `shoal.accept` that admit nobody. They are not refused, because their source may be deployed later. */
 
 import { nearestWord } from '../../../base/nearest-word.ts';
 import { readLabel } from '../../../model/labels.ts';
 import { listFleetSources, resolveSource } from '../../../model/policy/policy.ts';
-import { formatAcceptRule, isPolicyLabel } from '../../../model/policy-rules.ts';
+import { formatAcceptRule } from '../../../model/policy-rules.ts';
 import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
 
@@ -12,7 +12,6 @@ const FLAWS_MAX = 64;
 export interface LabelledService {
   readonly name: string;
   readonly labels: Labels;
-  readonly containerLabels: Labels;
   readonly networkIds: readonly string[];
 }
 
@@ -37,25 +36,7 @@ export function findPolicyFlaws(
   const byName = new Map(services.map((service) => [service.name, service]));
   const stacks = new Set(services.flatMap(({ labels }) => labels[NAMESPACE_LABEL] ?? []));
   const ofFleets = new Set(services.flatMap(({ name, labels }) => listFleetSources(name, labels)));
-  const flaws: PolicyFlaw[] = services.flatMap(({ name, containerLabels }) =>
-    Object.keys(containerLabels)
-      .filter(isPolicyLabel)
-      .map((label) => ({
-        ...({ scope: 'service', name, isMistake: true } as const),
-        text: `${label} is a label of its containers, where it protects nothing`,
-        remedy:
-          "make it a label of the service: '--label' instead of '--container-label', or 'deploy.labels' in a compose file",
-      })),
-  );
-  for (const { name, labels, networkIds } of services) {
-    const unused = networkIds.includes('host') ? Object.keys(labels).filter(isPolicyLabel) : [];
-    if (unused.length > 0 && readLabel('shoal.policy', labels) !== 'off')
-      flaws.push({
-        ...({ scope: 'service', name, isMistake: true } as const),
-        text: `it uses the host network, where ${unused.join(' and ')} cannot protect it`,
-        remedy: "put it on an overlay network, or remove the labels and use the host's firewall",
-      });
-  }
+  const flaws: PolicyFlaw[] = [];
   const objects = [...services.map((one) => ({ ...one, scope: 'service' as const })), ...others];
   for (const { scope, name, labels } of objects)
     for (const rule of readLabel('shoal.accept', labels) ?? []) {

@@ -125,11 +125,10 @@ export function checkPolicies({ manager, assignments }: SwarmView): PolicyFlaw[]
   if (manager === undefined) return [];
   const { services, networks, cluster } = assignments;
   return findPolicyFlaws(
-    withRouteNetworks(services).map(({ id, name, labels, networks }) => ({
+    withRouteNetworks(services).map(({ name, labels, networks }) => ({
       name,
       labels,
       networkIds: networks.map(({ target }) => target),
-      containerLabels: manager.service(id)?.spec.task.container.labels ?? {},
     })),
     [
       ...networks.map(({ spec: { name, labels } }) => ({

@@ -1,6 +1,6 @@
-/** These rules pass on what nodes have found alone, and the labels that have no effect. */
+/** These rules pass on what nodes have found alone, and the stored labels that have no effect. */
 import { groupBy } from '../../../base/collections.ts';
-import { labelWarnings } from '../../../model/label-problems.ts';
+import { DESCRIBED_MISTAKES_MAX, listLabelMistakes } from '../../../model/label-problems.ts';
 import {
   type Condition,
   type DetectedProblem,
@@ -10,12 +10,12 @@ import {
   severityOf,
 } from '../../../model/problem-codes.ts';
 import { NOTICE_LINKS } from '../../../model/problem-texts.ts';
+import { listServiceMistakes } from '../../../model/service-mistakes.ts';
 import { earliest, type Rule, type RuleContext, sinceAge } from './rule.ts';
 import { createSwarmProblem } from './rule-texts.ts';
 import { listNodes } from './words.ts';
 
 const PRIVATE_REMEDY = "run 'shoal status' on this host for the details";
-const IGNORED_LABELS_MAX = 10;
 
 /** Equal notices of several nodes are one problem. A code of a later version counts as `node_warning`. */
 export function findNotices(context: RuleContext, code: ProblemCode): DetectedProblem[] {
@@ -56,18 +56,25 @@ export const ignoredLabels: Rule = ({
   misspelledEncryption = [],
   isPublic,
 }) => [
-  // The docker CLI does not print the warning when it creates such a network.
   ...misspelledEncryption.map((name) =>
     createSwarmProblem('label_ignored/encryption', { name, isPublic }),
   ),
-  ...[...services.map((one) => ({ ...one, scope: 'service' as const })), ...labelled].map(
-    ({ scope: kind, name, labels }) => {
-      const warnings = labelWarnings(kind, labels);
-      if (warnings.length === 0) return undefined;
-      const keys = Object.keys(labels)
-        .filter((key) => labelWarnings(kind, { [key]: labels[key] ?? '' }).length > 0)
-        .slice(0, IGNORED_LABELS_MAX);
-      return createSwarmProblem('label_ignored', { kind, name, keys, warnings, isPublic });
-    },
-  ),
+  ...[
+    ...services.map(({ name, labels, stored }) => ({
+      kind: 'service' as const,
+      name,
+      all: stored ? listServiceMistakes(stored.spec) : listLabelMistakes('service', labels),
+    })),
+    ...labelled.map(({ scope, name, labels }) => ({
+      kind: scope,
+      name,
+      all: listLabelMistakes(scope, labels),
+    })),
+  ].map(({ kind, name, all }) => {
+    const mistakes = all
+      .toSorted((a, b) => Number(a.kind === 'idle') - Number(b.kind === 'idle'))
+      .slice(0, DESCRIBED_MISTAKES_MAX);
+    if (mistakes.length === 0) return undefined;
+    return createSwarmProblem('label_ignored', { kind, name, mistakes, isPublic });
+  }),
 ];

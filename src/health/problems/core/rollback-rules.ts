@@ -4,7 +4,6 @@ import { readReason } from '../../../model/task-reasons.ts';
 import { hasHostName } from '../../../model/update-config.ts';
 import { isRolledBackAlone } from '../../../model/updates/behind.ts';
 import type { ServiceFacts } from './facts.ts';
-import { findUndonePolicy } from './policy-facts.ts';
 import { exactly, type RuleContext, serviceRule } from './rule.ts';
 import { createSwarmProblem } from './rule-texts.ts';
 import { endOf, hasEndedBadly } from './task-slots.ts';
@@ -58,10 +57,9 @@ export const rolledBackUpdates = serviceRule((service, context) => {
   }
   const { completedAtMs = 0 } = service.stored?.updateStatus ?? {};
   if (!isRolledBack(service) || context.atMs - completedAtMs > ROLLBACK_SHOWN_MS) return undefined;
-  const undone = findUndonePolicy(context, service);
   const cause = findRollbackCause(context, service);
   return {
-    ...createSwarmProblem('update_rolled_back', { context, service, undone, ...cause }),
+    ...createSwarmProblem('update_rolled_back', { context, service, ...cause }),
     since: exactly(context, completedAtMs),
   };
 });

@@ -2,6 +2,7 @@
 
 import type { TaskHold } from '../../../model/clusters.ts';
 import { matchesAnyValue, parseConstraints } from '../../../model/constraint.ts';
+import type { LabelMistake } from '../../../model/label-problems.ts';
 import { describeOutdatedNode } from '../../../model/outdated-node.ts';
 import { findConstraintMistake } from '../../../model/placement-mistakes.ts';
 import { type Condition, type DetectedProblem, PROBLEMS } from '../../../model/problem-codes.ts';
@@ -23,7 +24,6 @@ import type {
 import { causesOfPath, causesOfSilence, explainedByFault, type Path } from './conditions.ts';
 import type { Facts, Labelled, NodeFacts, ServiceFacts } from './facts.ts';
 import { adviseOnGossip, describeGossipFailures, hasBrokenGossipPath } from './gossip-advice.ts';
-import type { UndonePolicy } from './policy-facts.ts';
 import { conditionsOf, linkBetween, type RuleContext } from './rule.ts';
 import {
   adviseOnHang,
@@ -61,7 +61,6 @@ type Lost = Margin & Pick<Facts, 'scope'> & { node: NodeFacts; agentless: Nodes 
 type Agentless = View &
   Pick<Facts, 'isLab'> &
   Margin & { node: NodeFacts; guarded: readonly string[]; held: readonly string[] };
-type Undone = OfService & { undone: UndonePolicy };
 type OfTask = OfService & { task: TaskObject };
 /** `error` stands in for a task that is gone. `isOfResponses` means a rollback by 5xx responses. */
 type RollbackCause = {
@@ -78,7 +77,11 @@ type Crashes = { count: number; spanMs: number; agoMs: number; others: number };
 type Kills = { count: number; withinMs: number; isOngoing: boolean };
 type Mismatch = { name: string; port: ServiceFacts['ports'][number]; task: NonListeningTask };
 type Link = { node: NodeFacts; link: NonNullable<NodeReport['link']>; usualBytes: number };
-type Ignored = { kind: Labelled['scope'] | 'service'; name: string; keys: string[] };
+type Ignored = {
+  kind: Labelled['scope'] | 'service';
+  name: string;
+  mistakes: readonly LabelMistake[];
+};
 /** `pair` has the ends of one of the paths, and all of them end at `hub`. The smaller of the `sides` is first. */
 type Paths = Pick<Facts, 'services'> & {
   paths: readonly Path[];
@@ -95,19 +98,6 @@ const withoutQuorum = ({ staleMs }: View) => [
   ...(staleMs === undefined ? [] : [`this node's state is ${formatSpan(staleMs)} old`]),
 ];
 const when = (isTrue: unknown, sentence: string) => (isTrue ? [sentence] : []);
-function describeUndonePolicy({ context, undone }: Undone) {
-  const { labels, weakened, lostRole } = undone;
-  const evidence = [
-    ...when(labels.length > 0, `the rollback has undone the change of ${listWords(labels)}`),
-    ...weakened.map(
-      (change) => `it has changed the mode of ${change}, which allows flows that match no rule`,
-    ),
-    ...when(lostRole, `shoal.docker-socket=${lostRole} is undone, so the socket has full access`),
-  ];
-  const subject = lostRole ? "its socket's role" : 'its network policy';
-  const isWeaker = weakened.length > 0 || lostRole !== undefined;
-  return { evidence: context.isPublic ? [] : evidence, subject, isWeaker };
-}
 const describeMargin = ({ margin }: Margin) =>
   when(
     margin,
@@ -682,9 +672,9 @@ export const createSwarmProblem = defineProblems({
     causes: ['placement', ...conditionsOf('node', f.away)],
     explains: [`service ${f.service.id}`],
   }),
-  'update_paused/failed': (f: Undone & { status: UpdateStatus; verdict: UpdateVerdict }) => ({
+  'update_paused/failed': (f: OfService & { status: UpdateStatus; verdict: UpdateVerdict }) => ({
     text: `the ${f.status.state === 'paused' ? 'update' : 'rollback'} of ${f.service.name} is paused`,
-    evidence: [quote(f, f.status.message), ...describeUndonePolicy(f).evidence],
+    evidence: [quote(f, f.status.message)],
     // Only the status knows which data a rollback could harm, so it words that step itself.
     remedy: joinAdvice(
       f.verdict.steps?.includes('rollback')
@@ -736,19 +726,15 @@ export const createSwarmProblem = defineProblems({
       causes: conditionsOf('node', f.nodes),
     };
   },
-  update_rolled_back(f: Undone & RollbackCause) {
-    const { evidence, subject, isWeaker } = describeUndonePolicy(f);
-    return {
-      severity: isWeaker ? 'warning' : undefined,
-      text: `the update of ${f.service.name} failed, and was rolled back${evidence.length > 0 ? ` together with ${subject}` : ''}`,
-      evidence: [...describeRollbackCause(f), ...evidence],
-      remedy: joinAdvice(
-        'correct the update and repeat it',
-        f.task ? `${listTasks(f.service)} shows the failed task` : readLogs(f.service),
-        adviseOnOverlap(f.service, f.task),
-      ),
-    };
-  },
+  update_rolled_back: (f: OfService & RollbackCause) => ({
+    text: `the update of ${f.service.name} failed, and was rolled back`,
+    evidence: describeRollbackCause(f),
+    remedy: joinAdvice(
+      'correct the update and repeat it',
+      f.task ? `${listTasks(f.service)} shows the failed task` : readLogs(f.service),
+      adviseOnOverlap(f.service, f.task),
+    ),
+  }),
   'update_rolled_back/replicas': (f: OfService & { replicas: readonly BehindReplica[] }) => ({
     severity: 'warning',
     text: `the new version of ${f.service.name} failed on ${listWords(f.replicas.map(({ node }) => node))}, and was rolled back only there`,
@@ -842,18 +828,26 @@ export const createSwarmProblem = defineProblems({
       ? "run 'shoal status' on this host for the details"
       : `run 'shoal swarm update --encrypt-network ${name}'`,
   }),
-  label_ignored({ kind, name, ...f }: Reader & Ignored & { warnings: readonly string[] }) {
-    const flags = f.keys.map((key) => `--label-rm ${isPlainWord(key) ? key : 'KEY'}`).join(' ');
+  label_ignored({ kind, name, mistakes, ...f }: Reader & Ignored) {
+    const [first, ...others] = mistakes.map((one) => one.describe());
+    const flags = mistakes
+      .filter(({ scope }) => scope !== 'volume')
+      .map(
+        ({ scope, key }) =>
+          `--${scope === 'container' ? 'container-' : ''}label-rm ${isPlainWord(key) ? key : 'KEY'}`,
+      )
+      .join(' ');
+    const isIdle = mistakes.every((one) => one.kind === 'idle');
     const target = kind === 'swarm' ? '' : ` ${isPlainWord(name) ? name : 'NAME'}`;
     return {
       // The labels of a network cannot be changed while it is in use.
-      severity: kind === 'network' ? 'note' : undefined,
+      severity: kind === 'network' || isIdle ? 'note' : undefined,
       object: { kind, name },
-      text: `${kind === 'swarm' ? 'the swarm' : `${kind} ${name}`}: ${f.isPublic ? PROBLEMS.label_ignored.title : f.warnings[0]}`,
-      evidence: f.isPublic ? [] : f.warnings.slice(1),
+      text: `${kind === 'swarm' ? 'the swarm' : `${kind} ${name}`}: ${f.isPublic ? PROBLEMS.label_ignored.title : first}`,
+      evidence: f.isPublic ? [] : others,
       remedy:
-        kind === 'network'
-          ? 'leave the label out when you next create the network'
+        kind === 'network' || flags === ''
+          ? `leave the label out when you next create the ${kind}`
           : `run 'shoal ${kind} update ${flags}${target}', and add the intended label`,
     };
   },

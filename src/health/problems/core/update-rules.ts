@@ -2,7 +2,6 @@
 import { readHold } from '../../../model/clusters.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import type { ServiceObject, UpdateStatus } from '../../../model/service-model.ts';
-import { findUndonePolicy } from './policy-facts.ts';
 import { exactly, serviceRule } from './rule.ts';
 import { createSwarmProblem } from './rule-texts.ts';
 import type { OfService } from './service-advice.ts';
@@ -70,8 +69,7 @@ function describeVerdict(
   // The verdict was the last change of the service, because any write replaces it.
   const since = exactly(context, stored.updatedAtMs);
   if (verdict.state === 'paused') {
-    const undone = findUndonePolicy(context, service);
-    const fields = { ...f, status, verdict, undone };
+    const fields = { ...f, status, verdict };
     return { ...createSwarmProblem('update_paused/failed', fields), since };
   }
   // A dependency that is only slow has its own problem, if any.

@@ -4,7 +4,6 @@ import type { AddressLink } from '../../../agent/host/own-links.ts';
 import { MEMORY_MIB_MIN, readMemoryBytes } from '../../../base/io/memory-settings.ts';
 import { NATIVE_PARTS, nativePart } from '../../../base/io/package-root.ts';
 import { isLabNode } from '../../../base/lab-node.ts';
-import { labelWarnings } from '../../../model/label-problems.ts';
 import { findPastEndOfLife } from '../../../model/node-support.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { createProblem } from '../../../model/problem-texts.ts';
@@ -46,9 +45,6 @@ export async function findHostProblems(
     checkMemory(readMemoryBytes(), MEMORY_MIB_MIN) ?? [],
     sources.limitProblems,
     ...ofFeatures,
-    labelWarnings('agent', sources.labels()).map((warning) =>
-      createProblem('label_ignored/agent', { warning }),
-    ),
     node.unusedState(),
   ].flat();
 }

@@ -26,7 +26,6 @@ export interface ReportSources extends Pick<AgentParts, 'config' | 'node' | 'nod
   readonly limitProblems: readonly DetectedProblem[];
   readonly features: readonly Pick<AgentHooks, 'warnings'>[];
   /** The labels of the agent change with a reload. */
-  labels(): Readonly<Record<string, string>>;
   /** The injector last reported these parts of faults, at this monotonic time. */
   faults?: { readonly parts: readonly PartState[]; readonly atMs: number };
 }

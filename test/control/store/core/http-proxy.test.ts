@@ -1,6 +1,6 @@
 /** What the HTTP proxy needs of the store: checked labels, free ports, and attachments to the routes' networks. */
 import t from 'tap';
-import { checkHttp, withProtections } from '../../../../src/control/store/core/decide-http.ts';
+import { checkHttp } from '../../../../src/control/store/core/decide-http.ts';
 import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.ts';
 import type {
   AttachmentId,
@@ -143,12 +143,6 @@ t.test('each secret in the labels must exist, and cannot be removed', async (t) 
   store.service('web', site('a.example', 'net', labels));
   for (const id of ids)
     t.match(store.refusal({ kind: 'secret_remove', id }), /^SWARM_IN_USE: /, id);
-});
-
-t.test('an automatic rollback keeps protections', async (t) => {
-  const previous = serviceSpec('web', site('a.example'));
-  const failed = serviceSpec('web', site('a.example', 'net', { 'shoal.http.auth': 'users' }));
-  t.strictSame(withProtections(previous, failed), failed);
 });
 
 t.test(

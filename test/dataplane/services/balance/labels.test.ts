@@ -8,7 +8,7 @@ import {
   sameBalance,
 } from '../../../../src/dataplane/services/balance/config.ts';
 import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.ts';
-import { labelWarnings } from '../../../../src/model/label-problems.ts';
+import { listLabelMistakes } from '../../../../src/model/label-problems.ts';
 import { readLabel } from '../../../../src/model/labels.ts';
 import { fc } from '../../../support/properties.ts';
 
@@ -54,9 +54,9 @@ t.test('reports invalid labels and uses their defaults', async (t) => {
     'shoal.outlier.slow': '1',
   };
   t.ok(sameBalance(balanceOfLabels(labels), DEFAULT_BALANCE));
-  const problems = labelWarnings('service', labels);
+  const problems = listLabelMistakes('service', labels);
   t.equal(problems.length, 4);
-  t.match(problems[0], 'label shoal.balance=best is ignored: it must be rr, wrr');
+  t.match(problems[0]?.describe(), 'label shoal.balance=best is not valid: it must be rr, wrr');
 });
 
 t.test('reads the drain time', async (t) => {
