@@ -53,6 +53,12 @@ t.test('the logs of a stack', { skip: skipUnless('lab'), timeout: 240_000 }, asy
   t.strictSame(await logs('--tail', '1', 'shop'), [three, four]);
   t.strictSame(await logs('shop', 'even'), [two, four]);
 
+  const bytes = ['--name', 'bytes', 'host', 'sh', '-c', "printf 'a\\377\\303\\251\\n'; exec sleep 1000"];
+  succeeded(t, await shoal('service', 'create', '-q', '--stop-signal', 'SIGKILL', ...bytes));
+  const { child } = startShoal(['service', 'logs', ...socket, 'bytes']);
+  const printed = await Array.fromAsync(child.stdout?.setEncoding('latin1') ?? []);
+  t.match(printed.join(''), /\| a\xff\xc3\xa9\n$/, 'bytes that are not UTF-8 are unchanged');
+
   succeeded(t, await shoal('lab', 'partition', '--dir', lab.dir, 'node2'));
   await say(5);
   const { code, stdout, stderr } = await shoal('stack', 'logs', '--raw', 'shop');
