@@ -53,8 +53,18 @@ t.test('the logs of a stack', { skip: skipUnless('lab'), timeout: 240_000 }, asy
   t.strictSame(await logs('--tail', '1', 'shop'), [three, four]);
   t.strictSame(await logs('shop', 'even'), [two, four]);
 
-  const bytes = ['--name', 'bytes', 'host', 'sh', '-c', "printf 'a\\377\\303\\251\\n'; exec sleep 1000"];
+  const bytes = [
+    '--name',
+    'bytes',
+    'host',
+    'sh',
+    '-c',
+    "printf 'a\\377\\303\\251\\n'; exec sleep 1000",
+  ];
   succeeded(t, await shoal('service', 'create', '-q', '--stop-signal', 'SIGKILL', ...bytes));
+  const terminal = ['-t', '--name', 'terminal', 'host', 'sh', '-c', 'echo hello; exec sleep 1000'];
+  succeeded(t, await shoal('service', 'create', '-q', '--stop-signal', 'SIGKILL', ...terminal));
+  t.match(succeeded(t, await shoal('service', 'logs', 'terminal')), /^terminal\.1\S+ \| hello/);
   const { child } = startShoal(['service', 'logs', ...socket, 'bytes']);
   const printed = await Array.fromAsync(child.stdout?.setEncoding('latin1') ?? []);
   t.match(printed.join(''), /\| a\xff\xc3\xa9\n$/, 'bytes that are not UTF-8 are unchanged');

@@ -103,9 +103,13 @@ export function checkLogFlags({ tail }: LogFlags): void {
 export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
   checkLogFlags(flags);
   const api = new SwarmApi(createAgentClient(flags));
-  const isService = (await api.service(ref).catch(ignoreNotFound)) !== undefined;
+  const service = await api.service(ref).catch(ignoreNotFound);
+  const isService = service !== undefined;
   const services = await api.allServices();
-  const path = `/${isService ? 'services' : 'tasks'}/${encodeURIComponent(ref)}/logs?`;
+  // Docker's route sends the output of a terminal without frames.
+  const path = service?.Spec.TaskTemplate.ContainerSpec?.TTY
+    ? `/shoal/v1/service-logs?services=${service.ID}&`
+    : `/${isService ? 'services' : 'tasks'}/${encodeURIComponent(ref)}/logs?`;
   await printLogs(api, path, services, flags).catch((error) => {
     if (isService || !isNotFound(error)) throw error;
     const remedy = suggestName(
