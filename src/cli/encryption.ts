@@ -3,6 +3,7 @@ import { printable } from '../base/printable.ts';
 import { type EncryptionRequest, listNames } from '../model/encryption.ts';
 import type { AgentClient } from './client/agent-client.ts';
 import { unfinished } from './error.ts';
+import { warn } from './warn.ts';
 
 const PATH = '/shoal/v1/encryption';
 /** Longer than the default restart grace, after which a node without an agent counts as down. */
@@ -25,7 +26,8 @@ export async function changeEncryption(
     status = await client.call('GET', PATH);
   }
   if (status.missedBy.length > 0)
-    console.error(
-      `WARNING: the switch continued without ${printable(listNames('node', status.missedBy))}: a node that is down may send unencrypted traffic, which the others drop, until its agent reaches a manager`,
+    warn(
+      `the switch continued without ${printable(listNames('node', status.missedBy))}: a node that is down may send unencrypted traffic, which the others drop, until its agent reaches a manager`,
+      'node_pending',
     );
 }

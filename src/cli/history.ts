@@ -1,11 +1,11 @@
 import { nearestWord } from '../base/nearest-word.ts';
-import { printable } from '../base/printable.ts';
 import { describeActor, describeDetails, type HistoryItem } from '../model/history.ts';
 import { readReason } from '../model/task-reasons.ts';
 import type { AgentClient } from './client/agent-client.ts';
 import type { ShoalCommand } from './command-tree.ts';
 import { addOptions, checkLimit, createAgentClient, type FlagValues } from './flags.ts';
 import { formatTable, printJson } from './output.ts';
+import { warn } from './warn.ts';
 
 const HISTORY_FLAGS = [
   ['--limit <n>', 'maximum number of changes, up to 10000', '100'],
@@ -149,7 +149,7 @@ async function warnOfUnknown(client: AgentClient, object: string): Promise<void>
     nearest === undefined || nearest === object
       ? 'give a name, an id, or a kind such as node or service'
       : `did you mean ${nearest}?`;
-  console.error(printable(`warning: the history has no change of ${object}: ${remedy}`));
+  warn(`the history has no change of ${object}: ${remedy}`, 'nothing_found');
 }
 
 async function history(flags: HistoryFlags): Promise<void> {

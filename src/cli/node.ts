@@ -1,6 +1,6 @@
 import { compareNames } from '../base/compare-names.ts';
-import { printable } from '../base/printable.ts';
 import { describeOutdatedNode } from '../model/outdated-node.ts';
+import { formatWarning } from '../model/warnings.ts';
 import { isOutdatedVersion } from '../previous/oldest-served.ts';
 import type { OpenKeyInstaller } from './authorized-keys.ts';
 import { parseAgentAddress } from './client/address.ts';
@@ -29,9 +29,12 @@ import { addListFlags, type ListFlags, printList } from './format/list.ts';
 import { prettyNode } from './format/pretty.ts';
 import { addTaskListFlags, printTasks, taskFilters } from './format/swarm-lists.ts';
 import { viewNodes } from './format/views.ts';
+import { warn } from './warn.ts';
 
-const TWO_MANAGERS =
-  "warning: two managers tolerate no failure, because every change needs both: add a third with 'shoal node promote', or keep only one";
+const TWO_MANAGERS = formatWarning(
+  "two managers tolerate no failure, because every change needs both: add a third with 'shoal node promote', or keep only one",
+  'less_redundancy',
+);
 
 const OUTDATED_LISTED_MAX = 5;
 
@@ -73,10 +76,10 @@ function warnOfOutdated(nodes: readonly NodeJson[]): void {
     return isOutdatedVersion(version) ? describeOutdatedNode(Hostname, Hostname, version) : [];
   });
   for (const { text, remedy } of outdated.slice(0, OUTDATED_LISTED_MAX))
-    console.error(printable(`warning: ${text}: ${remedy}`));
+    warn(`${text}: ${remedy}`, 'node_pending');
   const more = outdated.length - OUTDATED_LISTED_MAX;
   if (more > 0)
-    console.error(`warning: the same applies to ${more} more: 'shoal node upgrade' upgrades all`);
+    warn(`the same applies to ${more} more: 'shoal node upgrade' upgrades all`, 'node_pending');
 }
 
 async function ps(refs: readonly string[], flags: ListFlags): Promise<void> {
@@ -117,8 +120,9 @@ async function change(
       else before?.delete(ID);
       console.log(ref);
       if (isPromotion && Status.State === 'down')
-        console.error(
-          `warning: ${ref} is down, and joins the quorum only if it returns: start it, or demote it again`,
+        warn(
+          `${ref} is down, and joins the quorum only if it returns: start it, or demote it again`,
+          'node_pending',
         );
       if (needsKeys) promoted.push(ID);
     }
@@ -151,8 +155,9 @@ async function installKeys(
     const keys = await hooks.openKeys(client).catch(ignoreCliError);
     if (await keys?.install({ nodeIds })) return;
   }
-  console.error(
-    "warning: a new manager may lack the ssh keys of 'shoal access ls': 'shoal node add USER@HOST' installs them",
+  warn(
+    "a new manager may lack the ssh keys of 'shoal access ls': 'shoal node add USER@HOST' installs them",
+    'next_step',
   );
 }
 

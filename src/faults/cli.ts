@@ -4,6 +4,7 @@ import type { ShoalCommand } from '../cli/command-tree.ts';
 import { partial, refusedWith, usage } from '../cli/error.ts';
 import { createAgentClient, type SocketFlags } from '../cli/flags.ts';
 import { formatTable, printJson } from '../cli/output.ts';
+import { warn } from '../cli/warn.ts';
 import { affectedNothing, describeAffected, describePaths } from './core/describe.ts';
 import type { FaultNode } from './core/selectors.ts';
 import type {
@@ -48,7 +49,7 @@ export async function addFaults(
 ): Promise<readonly ListedFault[]> {
   const added = await client.call('POST', PATH, { faults, user: userName(), defaults });
   for (const text of new Set(added.flatMap(({ warnings = [] }) => warnings)))
-    console.error(`warning: ${printable(text)}`);
+    warn(text, 'explicit_risk');
   return added;
 }
 
@@ -90,7 +91,7 @@ async function add(
 
 function warnIfIdle(faults: readonly ListedFault[]): void {
   for (const { id, text } of faults.filter((one) => one.state === 'active' && affectedNothing(one)))
-    console.error(printable(`warning: fault ${id} has affected nothing: ${text}`));
+    warn(`fault ${id} has affected nothing: ${text}`, 'nothing_found');
 }
 
 const noAnswerFrom = ({ unreachable }: FaultList) =>

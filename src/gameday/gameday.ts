@@ -8,6 +8,7 @@ import { formatTable } from '../cli/output.ts';
 import { checkWritable } from '../cli/output-file.ts';
 import { guardLabShell } from '../cli/remote/lab-guard.ts';
 import { findDefaultAgent } from '../cli/remote/places.ts';
+import { warn } from '../cli/warn.ts';
 import type { FaultNode } from '../faults/core/selectors.ts';
 import { expandInCompose, planCompose } from './compose-plan.ts';
 import { hasPassed } from './findings.ts';
@@ -25,8 +26,6 @@ type Runner = (signal: AbortSignal) => Promise<{
   readonly nodes: readonly FaultNode[];
   readonly cleanupError?: string | undefined;
 }>;
-
-const warn = (message: string) => console.error(`warning: ${printable(message)}`);
 
 export type GamedayFlags = OutputFlags &
   SocketFlags<'list' | 'print' | 'check', 'url' | 'service'> & { readonly set?: readonly string[] };
@@ -85,7 +84,8 @@ async function prepareSwarm(scenarios: readonly Scenario[], flags: GamedayFlags)
   const socket = flags.socket ?? (await findDefaultAgent(COMMAND));
   const plan = await planOnSwarm(createAgentClient({ socket }), scenarios);
   for (const { scenario, target } of plan.runs)
-    if (flags.check && target.warning) warn(`${scenario.name}: ${target.warning}`);
+    if (flags.check && target.warning)
+      warn(`${scenario.name}: ${target.warning}`, 'scenario_limit');
   return (signal) => runOnSwarm(plan, signal);
 }
 

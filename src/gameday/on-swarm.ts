@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { isOnThisHost } from '../cli/client/address.ts';
 import { AgentClient, isNotFound } from '../cli/client/agent-client.ts';
 import { SwarmApi } from '../cli/client/swarm-api.ts';
+import { warn } from '../cli/warn.ts';
 import { removeFaults } from '../faults/cli.ts';
 import { faultNodes } from '../faults/watch/swarm-watch.ts';
 import { GAMEDAY_SERVICE } from '../model/fault-names.ts';
@@ -96,8 +97,9 @@ async function cleanUp(
       () => undefined,
     );
     if (ended?.unreachable.length !== 0)
-      console.error(
-        "warning: faults may last until they expire: run 'shoal fault rm --all' on another node",
+      warn(
+        "faults may last until they expire: run 'shoal fault rm --all' on another node",
+        'cleanup_pending',
       );
   }
   // The managers may need a moment after the faults.
@@ -107,5 +109,5 @@ async function cleanUp(
     await delay(500)
   )
     if (await service.remove().then(() => true, isNotFound)) return;
-  console.error(`warning: the service ${GAMEDAY_SERVICE} remains until the managers remove it`);
+  warn(`the service ${GAMEDAY_SERVICE} remains until the managers remove it`, 'cleanup_pending');
 }

@@ -1,9 +1,11 @@
 /** A run's result in summary: the verdict, the lanes, and as much of the evidence as fits on one screen. A pipe gets all of it. */
+
 import { sumOf } from '../base/collections.ts';
 import { type Color, type Line, paint, toned, wrap } from '../cli/terminal/lines.ts';
 import { type Terminal, textColumnsOf } from '../cli/terminal/streams.ts';
 import type { FaultNode } from '../faults/core/selectors.ts';
 import type { Lanes } from '../health/page/index.ts';
+import { formatWarning } from '../model/warnings.ts';
 import { countOf } from './anomalies.ts';
 import {
   describeLimits,
@@ -58,8 +60,8 @@ function listEntries(
   const prefixOf = ({ scenario }: ScenarioOutcome) =>
     outcomes.length > 1 ? `${scenario.name}: ` : '';
   const warnings = outcomes.flatMap((one) =>
-    [...one.warnings, ...describeLimits(one.recording)].map(
-      (text) => `warning: ${prefixOf(one)}${text}`,
+    [...one.warnings, ...describeLimits(one.recording)].map((text) =>
+      formatWarning(`${prefixOf(one)}${text}`, 'scenario_limit'),
     ),
   );
   const recordings = shown ? [shown.recording] : [];

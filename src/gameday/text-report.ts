@@ -4,6 +4,7 @@ import { printable, printableLines } from '../base/printable.ts';
 import { formatTable } from '../cli/output.ts';
 import type { FaultNode } from '../faults/core/selectors.ts';
 import { type Table, textOf } from '../health/page/index.ts';
+import { formatWarning } from '../model/warnings.ts';
 import { anomalyTable } from './anomalies.ts';
 import {
   CONTROL_PLANE_NOTE,
@@ -109,6 +110,6 @@ export function describeEvidence(outcome: ScenarioOutcome, columnsMax = Infinity
     ...describeMissing(recording).map(printable),
     ...describeReplay(outcome),
     ...listNotes(outcome).map(printable),
-    ...warnings.map((text) => `warning: ${printable(text)}`),
+    ...warnings.map((text) => formatWarning(text, 'scenario_limit')),
   ];
 }

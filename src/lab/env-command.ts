@@ -6,6 +6,7 @@ import { packageRoot } from '../base/io/package-root.ts';
 import { readOrEmpty } from '../base/io/read-or-empty.ts';
 import { LAB_DIR_VARIABLE } from '../cli/client/lab-shell.ts';
 import { usage } from '../cli/error.ts';
+import { warn } from '../cli/warn.ts';
 import { Lab } from './lab.ts';
 import { formatConnect, formatDisconnect, formatExport, type ShellKind } from './shell.ts';
 
@@ -68,8 +69,9 @@ function warnIfDenied(socket: string): void {
     accessSync(socket, constants.W_OK);
   } catch (error) {
     if (errorCode(error) === 'EACCES')
-      console.error(
-        "warning: this user cannot open the lab's socket, and sudo drops the lab's variables: repeat this in a root shell (sudo -s)",
+      warn(
+        "this user cannot open the lab's socket, and sudo drops the lab's variables: repeat this in a root shell (sudo -s)",
+        'next_step',
       );
   }
 }

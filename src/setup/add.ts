@@ -12,6 +12,7 @@ import { counted } from '../health/problems/index.ts';
 import { deriveUntrustedToken } from '../model/io/untrusted-token.ts';
 import type { ProblemCode } from '../model/problem-codes.ts';
 import { hasUntrustedMark, UNTRUSTED_MARK } from '../model/untrusted.ts';
+import { formatWarning } from '../model/warnings.ts';
 import { AddressPlan } from './address-plan.ts';
 import {
   checkDuplicates,
@@ -146,7 +147,7 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   const missing = (await rebuild?.finish()) ?? [];
   await rollout.each(newcomers, async (host) => {
     for (const text of await host.checkEgress())
-      rollout.progress.event(`warning: ${host.name}: ${text}`);
+      rollout.progress.event(formatWarning(`${host.name}: ${text}`, 'host_setup'));
   });
   await conclude(rollout, swarm, hosts, missing, rebuild && 'rebuild_unconfirmed');
 }
@@ -234,7 +235,7 @@ async function offerEngines({ progress }: Rollout, hosts: readonly Host[], flags
   const accepted = isWanted ? offers : [];
   if (accepted.length > 0) progress.event(`The command will install ${list}.`);
   const others = hosts.filter((one) => !accepted.some(({ host }) => host === one));
-  for (const text of warnOfEngines(others)) progress.event(`warning: ${text}`);
+  for (const text of warnOfEngines(others)) progress.event(formatWarning(text, 'host_setup'));
   return accepted;
 }
 

@@ -18,6 +18,7 @@ import type { RepositoryAccess } from '../model/backup/settings.ts';
 import { CONFIRM_REBUILD } from '../model/backup/settings.ts';
 import { ROTATION_ADVICE } from '../model/snapshot-file.ts';
 import { hasUntrustedMark } from '../model/untrusted.ts';
+import { formatWarning } from '../model/warnings.ts';
 import type { AddressPlan } from './address-plan.ts';
 import { hostnameOf } from './core/checks.ts';
 import type { Host } from './host.ts';
@@ -103,7 +104,10 @@ export class Rebuild {
     rollout.progress.event(`${first.name}: restored the swarm's state and images`);
     if ((await first.client.get('/swarm/unlockkey')).UnlockKey)
       rollout.progress.event(
-        "warning: autolock is on, so a restarted manager needs the former unlock key: save it with 'shoal swarm unlock-key'",
+        formatWarning(
+          "autolock is on, so a restarted manager needs the former unlock key: save it with 'shoal swarm unlock-key'",
+          'next_step',
+        ),
       );
     return rebuild;
   }
@@ -191,7 +195,8 @@ export class Rebuild {
       '/shoal/v1/backup/restore-group',
       request,
     ).catch(ignoreCliError);
-    for (const text of preview?.warnings ?? []) rollout.progress.event(`warning: ${text}`);
+    for (const text of preview?.warnings ?? [])
+      rollout.progress.event(formatWarning(text, 'backup_quality'));
   }
 
   async #restore(
@@ -204,7 +209,7 @@ export class Rebuild {
     if (!isCovered) {
       await client.call('POST', '/shoal/v1/pins', [{ service, slot }]);
       this.#parts.rollout.progress.event(
-        `warning: ${item} is excluded from backups, and starts without data`,
+        formatWarning(`${item} is excluded from backups, and starts without data`, 'explicit_risk'),
       );
       return undefined;
     }
@@ -249,7 +254,10 @@ export class Rebuild {
       rollout.progress.event(
         hostname
           ? `${hostname}: replaces the former node ${node.hostname}`
-          : `warning: no host replaces the former node ${node.hostname}, so its labels are dropped`,
+          : formatWarning(
+              `no host replaces the former node ${node.hostname}, so its labels are dropped`,
+              'less_redundancy',
+            ),
       );
     }
     return successors;

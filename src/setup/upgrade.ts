@@ -4,6 +4,7 @@ import { CliError, ignoreCliError, unfinished } from '../cli/error.ts';
 import type { SocketFlags } from '../cli/flags.ts';
 import { counted } from '../health/problems/index.ts';
 import { findObstacle } from '../health/status/command.ts';
+import { formatWarning } from '../model/warnings.ts';
 import { checkDuplicates, checkMembership, isSetUp } from './core/checks.ts';
 import { describeChanges } from './core/describe-changes.ts';
 import { findUnready, needsRuntime, nodeName, runsVersion, versionOf } from './core/plan.ts';
@@ -67,7 +68,10 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
   for (const node of nodes)
     if (isOutdatedFor(node, rollout.release) && !upgraded.includes(node.ID))
       progress.event(
-        `warning: ${nodeName(node)} runs ${versionOf(node)}, so upgraded nodes treat it as offline until you run 'shoal node upgrade ${nodeName(node)}'`,
+        formatWarning(
+          `${nodeName(node)} runs ${versionOf(node)}, so upgraded nodes treat it as offline until you run 'shoal node upgrade ${nodeName(node)}'`,
+          'node_pending',
+        ),
       );
   const proxyNote = await checkProxyImage(swarm.client);
   if (proxyNote !== undefined) progress.event(proxyNote);

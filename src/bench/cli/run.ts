@@ -6,6 +6,7 @@ import { createAgentClient } from '../../cli/flags.ts';
 import { stopOnSignals } from '../../cli/foreground.ts';
 import { checkWritable, printBeside, writeTextOutput } from '../../cli/output-file.ts';
 import { askUser } from '../../cli/prompt.ts';
+import { warn } from '../../cli/warn.ts';
 import { formatNumber, pageHtml } from '../../health/page/index.ts';
 import { BENCHES, type BenchName } from '../core/metrics.ts';
 import { benchControl } from './control.ts';
@@ -99,8 +100,9 @@ async function measure(bench: BenchName, flags: BenchFlags) {
 }
 
 async function warnOfVolume(bytes: number, { yes }: BenchFlags, stop: AbortController) {
-  console.error(
-    `warning: this run will send about ${formatNumber(Math.round(bytes / 1e9))} GB; --bandwidth limits it`,
+  warn(
+    `this run will send about ${formatNumber(Math.round(bytes / 1e9))} GB; --bandwidth limits it`,
+    'traffic_volume',
   );
   if (yes || !process.stdin.isTTY || !process.stderr.isTTY) return;
   const answer = await untilAborted(askUser('Continue? [y/N] '), stop.signal);

@@ -17,6 +17,7 @@ import { printJson } from '../output.ts';
 import { measure } from '../terminal/lines.ts';
 import { measureTerminal } from '../terminal/streams.ts';
 import { fitTable, isWithin } from '../terminal/table.ts';
+import { warn } from '../warn.ts';
 import { type FilterKind, FilterOption } from './filters.ts';
 import { formatGoDuration } from './units.ts';
 
@@ -66,8 +67,9 @@ export function printList<Item>(
 export function warnIfStale({ staleMs }: AgentClient): void {
   if (staleMs === undefined) return;
   const age = formatGoDuration(Math.ceil(staleMs / 1000) * 1e9);
-  console.error(
-    `warning: this information may be out of date: this manager has had no quorum for ${age}: see 'shoal status'`,
+  warn(
+    `this information may be out of date: this manager has had no quorum for ${age}: see 'shoal status'`,
+    'limited_view',
   );
 }
 

@@ -14,6 +14,7 @@ import { printable } from '../../base/printable.ts';
 import type { ShoalCommand } from '../command-tree.ts';
 import { CliError, partial, toolFailed, usage } from '../error.ts';
 import { addOptions, createAgentClient, type FlagValues } from '../flags.ts';
+import { warn } from '../warn.ts';
 import { TaskFollower } from './task-follower.ts';
 
 /** A node takes as many from one manager. */
@@ -55,7 +56,7 @@ async function portForward(target: string, ports: readonly string[], flags: Forw
   const address = flags.address === 'localhost' ? '127.0.0.1' : flags.address;
   if (isIP(address) === 0) throw usage(`--address must be an IP address, not '${address}'`);
   const follower = new TaskFollower(createAgentClient(flags), target, ({ name, hostname }) =>
-    warn(`new connections go to ${name} on ${hostname}`),
+    tell(`new connections go to ${name} on ${hostname}`),
   );
   const { task, listening } = await follower.start();
   const stopped = Promise.race(
@@ -71,10 +72,13 @@ async function portForward(target: string, ports: readonly string[], flags: Forw
     lines.push(`Forwarding ${from} to port ${remote} of ${task.name} on ${task.hostname}`);
     if (listening.includes(remote)) continue;
     const others = listening.length === 0 ? '' : `; it listens on ${listening.join(', ')}`;
-    warn(`warning: ${task.name} does not listen on port ${remote}${others}`);
+    warn(`${task.name} does not listen on port ${remote}${others}`, 'not_there_yet');
   }
   if (!isLoopback(address))
-    warn(`warning: anyone who can reach ${address} can use these ports without authentication`);
+    warn(
+      `anyone who can reach ${address} can use these ports without authentication`,
+      'explicit_risk',
+    );
   // Scripts wait for these lines, so they follow the last port that could fail.
   console.log(lines.map(printable).join('\n'));
   try {
@@ -87,7 +91,7 @@ async function portForward(target: string, ports: readonly string[], flags: Forw
   }
 }
 
-const warn = (text: string) => console.error(printable(text));
+const tell = (text: string) => console.error(printable(text));
 
 function isLoopback(address: string): boolean {
   const loopback = new BlockList();
@@ -99,7 +103,7 @@ function isLoopback(address: string): boolean {
 async function relay(follower: TaskFollower, open: Set<Socket>, client: Socket, port: number) {
   client.on('error', () => client.destroy());
   if (open.size >= CONNECTIONS_MAX) {
-    warn(`connection refused: ${CONNECTIONS_MAX} are open, so close some first`);
+    tell(`connection refused: ${CONNECTIONS_MAX} are open, so close some first`);
     return resetSocket(client);
   }
   open.add(client.once('close', () => open.delete(client)));
@@ -107,7 +111,7 @@ async function relay(follower: TaskFollower, open: Set<Socket>, client: Socket, 
     const { task, stream } = await follower.connect(port, () => !client.destroyed);
     const endClient = async () => {
       if (client.destroyed || !(await follower.isCutOff(task))) return void client.end();
-      warn(`connection to port ${port} was lost: ${task.hostname} is unreachable`);
+      tell(`connection to port ${port} was lost: ${task.hostname} is unreachable`);
       resetSocket(client);
     };
     joinStreams(
@@ -118,7 +122,7 @@ async function relay(follower: TaskFollower, open: Set<Socket>, client: Socket, 
     );
   } catch (error) {
     if (!(error instanceof CliError)) throw error;
-    warn(`connection to port ${port} failed: ${error.message}`);
+    tell(`connection to port ${port} failed: ${error.message}`);
     resetSocket(client);
   }
 }
@@ -141,5 +145,5 @@ export async function listenLocally(
     const message = `cannot listen on ${formatHostPort({ address: host, port })}, because ${why}`;
     throw toolFailed('port-forward', message);
   });
-  return server.on('error', ({ message }) => warn(`a connection was not accepted: ${message}`));
+  return server.on('error', ({ message }) => tell(`a connection was not accepted: ${message}`));
 }

@@ -4,6 +4,7 @@ import { hasNoAgentSetting } from '../client/address.ts';
 import { knownSwarmsPath } from '../client/known-swarms.ts';
 import { LAB_DIR_VARIABLE, LEAVE_LAB, readLabShell, withoutLabShell } from '../client/lab-shell.ts';
 import { usage } from '../error.ts';
+import { warn } from '../warn.ts';
 
 /** `SHOAL_SOCKET`, which `lab env` sets, takes precedence over these. */
 const OVERRIDDEN = ['SHOAL_HOST', 'DOCKER_HOST', 'DOCKER_CONTEXT'];
@@ -24,7 +25,7 @@ export function guardLabShell(path: string, setsUpHosts: boolean, env: NodeJS.Pr
   const ignored = OVERRIDDEN.find((name) => env[name] && env[name] !== `unix://${socket}`);
   const target = `using ${printable(env['SHOAL_LAB_NODE'] ?? 'a node')} of the lab`;
   if (ignored !== undefined)
-    console.error(`warning: ${target} and ignoring ${ignored}: use -H, or run ${LEAVE_LAB}`);
+    warn(`${target} and ignoring ${ignored}: use -H, or run ${LEAVE_LAB}`, 'other_target');
   else if (existsSync(knownSwarmsPath()) || !hasNoAgentSetting(withoutLabShell(env)))
     console.error(`note: ${target}`);
 }

@@ -16,6 +16,7 @@ import {
   repeatable,
 } from '../flags.ts';
 import { exitOf, forwardSignals, interruptedBy, spawnForeground } from '../foreground.ts';
+import { warn } from '../warn.ts';
 import { makeSandboxFiles, type SandboxFiles, sandboxCommandLine } from './sandbox.ts';
 
 const RUN_FLAGS = [
@@ -195,6 +196,6 @@ async function detachAll(
       if (!(error instanceof CliError)) throw error;
       // The agent has already detached it.
       if (isNotFound(error)) return;
-      console.error(`shoal: warning: cannot detach from ${networkName}: ${error.message}`);
+      warn(`cannot detach from ${networkName}: ${error.message}`, 'cleanup_pending');
     });
 }

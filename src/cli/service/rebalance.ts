@@ -16,6 +16,7 @@ import { unfinished, usage } from '../error.ts';
 import { createAgentClient, type SocketFlags } from '../flags.ts';
 import { interruptedBy } from '../foreground.ts';
 import { formatTable, printJson } from '../output.ts';
+import { warn } from '../warn.ts';
 
 const POLL_MS = 200;
 /** A plan costs the manager more than a look at two tasks. */
@@ -68,8 +69,9 @@ async function rebalance(names: readonly string[], flags: RebalanceFlags): Promi
   for (const { service, reason } of plan.skipped)
     console.error(`${service} stays: ${WHY_SKIPPED[reason]}`);
   for (const one of plan.moves.filter(({ overlapsWriter }) => overlapsWriter))
-    console.error(
-      `warning: two tasks of ${nameOf(one)} write to its shared storage during the move: unless that is safe, move it with 'shoal service update --force ${one.service}' instead`,
+    warn(
+      `two tasks of ${nameOf(one)} write to its shared storage during the move: unless that is safe, move it with 'shoal service update --force ${one.service}' instead`,
+      'explicit_risk',
     );
   if (plan.moves.length === 0) console.log('No task needs to move.');
   else if (flags.dryRun) {

@@ -3,6 +3,7 @@ import { convertMode, fieldsIfAny } from '../compose/spec-parts.ts';
 import { parseBytes, parseDuration } from '../compose/units.ts';
 import { splitWords } from '../compose/words.ts';
 import { mappingOf } from '../flags.ts';
+import { warn } from '../warn.ts';
 import type { ServiceFlags } from './flags.ts';
 import {
   fileOf,
@@ -104,7 +105,8 @@ export function containerSpec(image: string, args: readonly string[], flags: Spe
 
 export function logDriverOf({ logDriver, logOpt }: SpecFlags): Json | undefined {
   if (logDriver !== undefined) return { Name: logDriver, Options: mappingOf(logOpt) };
-  if (logOpt !== undefined) console.error('warning: --log-opt is ignored without --log-driver');
+  if (logOpt !== undefined)
+    warn('--log-opt is ignored without --log-driver', 'ignored_like_docker');
   return undefined;
 }
 

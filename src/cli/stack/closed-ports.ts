@@ -4,6 +4,7 @@ import { printable } from '../../base/printable.ts';
 import { portKeyOf } from '../../model/floating-addresses.ts';
 import { readLabel } from '../../model/labels.ts';
 import { namePort } from '../../model/sites.ts';
+import { formatWarning } from '../../model/warnings.ts';
 import type { ServiceJson } from '../client/docker-json.ts';
 import type { SwarmApi } from '../client/swarm-api.ts';
 import { assertComplete, CliError } from '../error.ts';
@@ -44,7 +45,9 @@ export async function confirmPorts(
   assertComplete(missing);
   for (const { code, object, summary, remedy } of problems)
     if (code === 'port_taken' && keys.has(object.name))
-      (options.notify ?? console.error)(printable(`warning: ${summary}: ${remedy}`));
+      (options.notify ?? console.error)(
+        printable(formatWarning(`${summary}: ${remedy}`, 'less_redundancy')),
+      );
 }
 
 function listUnserved(overview: Overview, ids: ReadonlySet<string>): string[] {

@@ -6,6 +6,7 @@
  * therefore gives a started dependency some time to become ready. That wait only delays it, and never fails.
  */
 
+import { formatWarning } from '../../model/warnings.ts';
 import { containerOf, type ServiceSpecJson } from '../client/docker-json.ts';
 import type { SwarmApi } from '../client/swarm-api.ts';
 import { about } from '../error.ts';
@@ -120,7 +121,10 @@ export class DependencyGate {
       }
       if (unmet.length === 0 && unready.length > 0)
         this.#print(
-          `warning: ${service.name} starts before ${unready.join(', ')} is ready: to wait for that, use 'condition: service_healthy'`,
+          formatWarning(
+            `${service.name} starts before ${unready.join(', ')} is ready: to wait for that, use 'condition: service_healthy'`,
+            'continues_later',
+          ),
         );
       if (unmet.length === 0) ready.push(service);
       else reasons.push(`${service.name}: waiting for ${unmet.join(', ')}`);

@@ -1,7 +1,9 @@
 // Decides which nodes become managers, and whether the swarm is encrypted.
+
 import { isPublicAddress } from '../../base/ip-address.ts';
 import type { NodeJson } from '../../cli/client/docker-json.ts';
 import { listWords } from '../../health/problems/index.ts';
+import { formatWarning } from '../../model/warnings.ts';
 import { compareReleases, releaseOf } from './checks.ts';
 
 export const nodeName = (node: NodeJson) => node.Description.Hostname ?? node.ID;
@@ -58,7 +60,10 @@ export function planEncryption(
     };
   return {
     isRequired: false,
-    text: `warning: ${cause}, so networks without encryption will cross ${network} in plain text: 'shoal swarm update --require-encryption' switches all of them`,
+    text: formatWarning(
+      `${cause}, so networks without encryption will cross ${network} in plain text: 'shoal swarm update --require-encryption' switches all of them`,
+      'explicit_risk',
+    ),
   };
 }
 

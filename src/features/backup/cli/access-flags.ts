@@ -1,8 +1,8 @@
 import { dirname, resolve } from 'node:path';
 import type * as z from 'zod';
-import { printable } from '../../../base/printable.ts';
 import { readText } from '../../../cli/compose/read-text.ts';
 import { usage } from '../../../cli/error.ts';
+import { warn } from '../../../cli/warn.ts';
 import { accessSchema, type RepositoryAccess } from '../../../model/backup/settings.ts';
 import { listCaveats } from '../core/caveats.ts';
 import {
@@ -59,7 +59,7 @@ function readSsh({ sshKey, sshHostKey }: AccessFlags) {
 }
 
 export function warnOfCaveats(typed: Parameters<typeof listCaveats>[0]): void {
-  for (const caveat of listCaveats(typed)) console.error(`warning: ${printable(caveat)}`);
+  for (const caveat of listCaveats(typed)) warn(caveat, 'ambiguous_value');
 }
 
 export function readAccess(repository: string, flags: AccessFlags): RepositoryAccess {

@@ -1,6 +1,6 @@
 import { listSome } from '../../../base/list-some.ts';
-import { printable } from '../../../base/printable.ts';
 import { formatTable } from '../../../cli/output.ts';
+import { formatWarning } from '../../../model/warnings.ts';
 import { describeChanges } from '../core/changes.ts';
 import type { MountStatus } from '../core/inventory.ts';
 import type { BackupStatus } from '../core/status.ts';
@@ -36,7 +36,7 @@ export function formatInventory({ mounts, items }: Pick<BackupStatus, 'mounts' |
   );
   return [
     ...(mounts.length > 0 ? ['', table] : []),
-    ...warnings.map((text) => `warning: ${printable(text)}`),
+    ...warnings.map((text) => formatWarning(text, 'backup_quality')),
   ]
     .map((line) => `${line}\n`)
     .join('');

@@ -1,6 +1,6 @@
-import { printable } from '../../../base/printable.ts';
 import type { AgentClient } from '../../../cli/client/agent-client.ts';
 import { usage } from '../../../cli/error.ts';
+import { warn } from '../../../cli/warn.ts';
 import { KEEP_RULES, settingsSchema } from '../../../model/backup/settings.ts';
 import { parseRetention } from '../core/retention.ts';
 import type { SetupResult } from '../node/setup.ts';
@@ -47,7 +47,7 @@ export async function setUpBackups(
     verify: mode,
   });
   for (const name of unchecked)
-    process.stderr.write(`warning: node ${printable(name)} was not checked, because it is down\n`);
+    warn(`node ${name} was not checked, because it is down`, 'node_pending');
   process.stdout.write(
     isCreated ? 'Created the repository.\n' : 'Using the existing repository.\n',
   );

@@ -1,13 +1,13 @@
 import type { FlowsAnswer } from '../../../api/index.ts';
 import { formatHostPort } from '../../../base/host-port.ts';
 import { nearestWord } from '../../../base/nearest-word.ts';
-import { printable } from '../../../base/printable.ts';
 import type { AgentClient } from '../../../cli/client/agent-client.ts';
 import type { ShoalCommand } from '../../../cli/command-tree.ts';
 import { usage } from '../../../cli/error.ts';
 import { checkLimit, createAgentClient, type SocketFlags } from '../../../cli/flags.ts';
 import { formatTable, printJson } from '../../../cli/output.ts';
 import { formatAge, formatBytes } from '../../../cli/terminal/units.ts';
+import { warn } from '../../../cli/warn.ts';
 import { type SwarmFlowsFlags, showSwarmFlows } from './flows.ts';
 
 interface FlowsFlags extends SwarmFlowsFlags, SocketFlags<'open' | 'swarm'> {
@@ -41,9 +41,7 @@ async function checkPublished(client: AgentClient, service: string): Promise<voi
   const names = ports.map(({ serviceName }) => serviceName);
   const nearest = nearestWord(service, names);
   const remedy = nearest === undefined ? "see 'shoal top services'" : `did you mean ${nearest}?`;
-  console.error(
-    printable(`warning: no service ${service} publishes a port on this node: ${remedy}`),
-  );
+  warn(`no service ${service} publishes a port on this node: ${remedy}`, 'nothing_found');
 }
 
 /** These flags apply only to the flows of the swarm. */

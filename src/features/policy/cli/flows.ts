@@ -10,6 +10,7 @@ import { layOutTable, printJson } from '../../../cli/output.ts';
 import { type Color, paint } from '../../../cli/terminal/lines.ts';
 import { describeTerminal } from '../../../cli/terminal/streams.ts';
 import { formatAge } from '../../../cli/terminal/units.ts';
+import { warn } from '../../../cli/warn.ts';
 import { counted } from '../../../health/problems/core/words.ts';
 import { describeFlowScope, describeMissingFlows } from '../../../model/policy/edges.ts';
 import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
@@ -43,8 +44,6 @@ const TONES: Readonly<Record<SwarmEdge['verdict'], Color | undefined>> = {
   audited: 'warning',
   denied: 'bad',
 };
-
-const warn = (text: string) => console.error(printable(`warning: ${text}`));
 
 function createQuery({ service, stack, network, verdict, since }: SwarmFlowsFlags) {
   const query = new URLSearchParams();
@@ -120,6 +119,7 @@ async function checkNames(
     const nearest = names.find((one) => one.endsWith(`_${name}`)) ?? nearestWord(name, names);
     warn(
       `there is no ${kind} ${name}: ${nearest ? `did you mean ${nearest}?` : `see 'docker ${kind} ls'`}`,
+      'nothing_found',
     );
   };
   const name = service?.trim().replace(/^service:/, '');
@@ -168,7 +168,7 @@ async function follow(
   query.set('sinceMs', '0');
   for (let warned: string[] = [], isFirst = true; ; isFirst = false) {
     const gaps = typeof answer === 'string' ? [answer] : describeGaps(answer);
-    for (const gap of gaps) if (!warned.includes(gap)) warn(gap);
+    for (const gap of gaps) if (!warned.includes(gap)) warn(gap, 'limited_view');
     warned = gaps;
     const { flows = [], nodes = [] } = typeof answer === 'string' ? {} : answer;
     // The first answer only sets the cursors.
@@ -208,7 +208,7 @@ async function printFlows(
   console.log(
     `\nFlows of the last ${formatAge(answer.toMs - coveredFromMs(answer))} on ${counted(length, 'node')}. 'shoal flows --open' lists the clients of this node's published ports.`,
   );
-  for (const text of describeFlowScope(answer)) warn(text);
+  for (const text of describeFlowScope(answer)) warn(text, 'limited_view');
   if (answer.total === 0 && answer.scope === 'swarm')
     await checkNames(client, flags).catch(() => {});
 }

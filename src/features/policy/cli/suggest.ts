@@ -10,6 +10,7 @@ import { readYamlFile } from '../../../cli/compose/yaml-file.ts';
 import { assertComplete, refusedWith, usage } from '../../../cli/error.ts';
 import { collect, createAgentClient, type SocketFlags } from '../../../cli/flags.ts';
 import { formatAge } from '../../../cli/terminal/units.ts';
+import { warn } from '../../../cli/warn.ts';
 import { describeFlowScope, describeMissingFlows } from '../../../model/policy/edges.ts';
 import { withRouteNetworks } from '../../../model/route-networks.ts';
 import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
@@ -190,18 +191,17 @@ async function suggest(flags: SuggestFlags): Promise<void> {
   });
   console.log(formatOverride(answer, labels, { ...flags, stack, base }));
   // The output usually goes to a file, where these would be overlooked.
-  const warnings = [
-    ...describeFlowScope(answer),
-    ...(answer.total === 0
-      ? ['no flow was seen, so these labels allow nothing: use the application first']
-      : []),
-    ...(stack === undefined && stacks.length > 1
-      ? [
-          'the output has a document for each stack, and a deployment needs only its own: use --stack',
-        ]
-      : []),
-  ];
-  for (const text of warnings) console.error(printable(`warning: ${text}`));
+  for (const text of describeFlowScope(answer)) warn(text, 'limited_view');
+  if (answer.total === 0)
+    warn(
+      'no flow was seen, so these labels allow nothing: use the application first',
+      'nothing_found',
+    );
+  if (stack === undefined && stacks.length > 1)
+    warn(
+      'the output has a document for each stack, and a deployment needs only its own: use --stack',
+      'next_step',
+    );
   assertComplete(describeMissingFlows(answer));
 }
 

@@ -1,6 +1,6 @@
-import { printable } from '../../../base/printable.ts';
 import type { AgentClient } from '../../../cli/client/agent-client.ts';
 import { toConstrainedNode } from '../../../cli/client/docker-json.ts';
+import { warn } from '../../../cli/warn.ts';
 import { fitsPlacement } from '../../../model/constraint.ts';
 import type { VolumeNode } from './inventory.ts';
 
@@ -20,6 +20,6 @@ export async function warnIfExcluded(
     );
     if (unmet.length === 0) continue;
     const warning = `service ${service} cannot start on ${hostname} until you change its constraint ${unmet.join(', ')}`;
-    console.error(`warning: ${printable(warning)}`);
+    warn(warning, 'next_step');
   }
 }

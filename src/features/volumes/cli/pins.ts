@@ -1,6 +1,7 @@
 import type { AgentClient } from '../../../cli/client/agent-client.ts';
 import { usage } from '../../../cli/error.ts';
 import { askUser } from '../../../cli/prompt.ts';
+import { warn } from '../../../cli/warn.ts';
 import {
   compareVersions,
   describeWait,
@@ -87,7 +88,7 @@ export async function setPins(
   const doubt = loss ?? describeDoubt(all, group, node);
   // Scripts that import a backup and pin the replica there need no flag.
   if (doubt !== undefined && (loss || process.stdin.isTTY)) await confirm(doubt, options);
-  else if (doubt !== undefined) console.error(`warning: ${doubt}`);
+  else if (doubt !== undefined) warn(doubt, 'data_location');
   await acceptLostDisks(
     client,
     group.flatMap(({ data }) => data),
@@ -99,8 +100,9 @@ export async function setPins(
   console.log(`Pinned ${replicas.map(nameReplica).join(', ')} to ${node.hostname}.`);
   const service = replicas[0]?.service;
   if (group.length === 0 && (await client.find(`/services/${service}`)) === undefined)
-    console.error(
-      `warning: service ${service} does not exist yet; the pin applies once it is created`,
+    warn(
+      `service ${service} does not exist yet; the pin applies once it is created`,
+      'not_there_yet',
     );
 }
 

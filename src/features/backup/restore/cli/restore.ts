@@ -2,9 +2,11 @@ import { errorMessage } from '../../../../base/error.ts';
 import { printable } from '../../../../base/printable.ts';
 import type { AgentClient } from '../../../../cli/client/agent-client.ts';
 import { unfinished, usage } from '../../../../cli/error.ts';
+import { warn } from '../../../../cli/warn.ts';
 import { sharesAllData } from '../../../../model/pins.ts';
 import { NAMESPACE_LABEL } from '../../../../model/service-model.ts';
 import type { SwarmVolumes } from '../../../../model/volumes.ts';
+import { formatWarning } from '../../../../model/warnings.ts';
 import { findAnswering, findPins } from '../../../volumes/cli/inventory.ts';
 import { operate } from '../../cli/client.ts';
 import { describeChanges } from '../../core/changes.ts';
@@ -39,7 +41,7 @@ export async function restoreServices(
   const items = [...replicas.keys()];
   const { backup, exclude, scratch: isDrill } = flags;
   const { isTogether, warnings, backups } = await preview(client, items, flags);
-  if (!isDrill) for (const text of warnings) console.error(`warning: ${printable(text)}`);
+  if (!isDrill) for (const text of warnings) warn(text, 'backup_quality');
   const members = items.map((item) => ({
     item,
     backup: backups[item] ?? backup,
@@ -182,8 +184,9 @@ function report(item: string, result: RestoreResult, isDrill = false): string | 
     result;
   say(`${item}: restored backup ${backup} of ${new Date(atMs).toISOString()} on ${hostname}`);
   for (const what of unrestored) say(`${item}: could not restore ${what}`);
-  for (const text of warnings ?? []) say(`${item}: warning: ${text}`);
-  if (changes?.count) say(`${item}: warning: ${printable(describeChanges(changes))}`);
+  for (const text of warnings ?? []) say(`${item}: ${formatWarning(text, 'backup_quality')}`);
+  if (changes?.count)
+    say(`${item}: ${formatWarning(printable(describeChanges(changes)), 'backup_quality')}`);
   for (const one of omitted) say(`${item}: ${describeOmission(one)}`);
   for (const name of restarted)
     say(`${item}: ${name} mounts some of this data too, and restarts on the restored files`);
