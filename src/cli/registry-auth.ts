@@ -1,10 +1,12 @@
 import { spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { homedir } from 'node:os';
 import { join } from 'node:path';
 import * as z from 'zod';
 import { parseEditedJson } from '../base/edited-json.ts';
 import { parseJson } from '../base/json.ts';
 import { isHostImage } from '../model/host-image.ts';
-import { familiarImageName } from '../model/image-name.ts';
+import { familiarImageName, splitRegistry } from '../model/image-name.ts';
 import { dockerFolder } from './client/docker-context.ts';
 import type { Warn } from './compose/interpolate.ts';
 import { readBytes } from './compose/read-text.ts';
@@ -38,7 +40,7 @@ const helperSchema = z.object({ Username: z.string(), Secret: z.string() });
 type Login = z.output<typeof loginSchema>;
 
 /**
- * Value of `X-Registry-Auth` for an image, from `DOCKER_AUTH_CONFIG` or else from what `docker login` has stored;
+ * Value of `X-Registry-Auth` for an image, from `DOCKER_AUTH_CONFIG` or else from what `docker login` or `podman login` has stored;
  * `undefined`, with a warning, without a login.
  *
  * @throws CliError if the configuration is malformed or a credential helper fails.
@@ -49,14 +51,11 @@ export function registryAuthOf(
   warn = (message: string) => console.error(`warning: ${message}`),
 ): string | undefined {
   if (isHostImage(image)) return undefined;
-  const [first = '', path] = familiarImageName(image).split('/', 2);
-  const isRegistry = path !== undefined && (/[.:]/.test(first) || first === 'localhost');
-  const server = isRegistry ? first : HUB;
-  const login = fromVariable(server, env, warn) ?? fromConfig(server, env);
+  const server = serverOf(image);
+  const login = findLogin(image, env, warn);
   if (login === undefined) {
-    const [name, command] = isRegistry
-      ? [server, `docker login ${server}`]
-      : ['Docker Hub', 'docker login'];
+    const [name, command] =
+      server === HUB ? ['Docker Hub', 'docker login'] : [server, `docker login ${server}`];
     warn(`--with-registry-auth found no login for ${name}: for private images, run '${command}'`);
     return undefined;
   }
@@ -65,6 +64,53 @@ export function registryAuthOf(
     .toString('base64')
     .replaceAll('+', '-')
     .replaceAll('/', '_');
+}
+
+/** @throws CliError like `registryAuthOf`. */
+export const hasLogin = (image: string, env: NodeJS.ProcessEnv): boolean =>
+  findLogin(image, env, () => {}) !== undefined;
+
+function serverOf(image: string): string {
+  const [registry] = splitRegistry(familiarImageName(image));
+  return registry === 'docker.io' ? HUB : registry;
+}
+
+/** The places that a variable names come first. Podman's are those of containers-auth.json(5). */
+function findLogin(image: string, env: NodeJS.ProcessEnv, warn: Warn): Login | undefined {
+  const server = serverOf(image);
+  const { REGISTRY_AUTH_FILE: named, XDG_RUNTIME_DIR: runtime, XDG_CONFIG_HOME: config } = env;
+  const inFolder = (folder: string) => fromPodman(join(folder, 'containers/auth.json'), image, env);
+  return (
+    fromVariable(server, env, warn) ??
+    (named ? fromPodman(named, image, env) : undefined) ??
+    fromConfig(server, env) ??
+    (runtime
+      ? inFolder(runtime)
+      : fromPodman(`/run/containers/${process.getuid?.()}/auth.json`, image, env)) ??
+    inFolder(config || join(env['HOME'] || homedir(), '.config'))
+  );
+}
+
+/** A key may name a part of a registry, such as `quay.io/team`. The longest match applies. */
+function fromPodman(path: string, image: string, env: NodeJS.ProcessEnv): Login | undefined {
+  if (!existsSync(path)) return undefined;
+  const { auths, credHelpers } = readConfig(path, 'podman');
+  const [registry, rest] = splitRegistry(familiarImageName(image));
+  const helper = credHelpers?.[registry];
+  if (helper) return fromHelper(helper, registry, env);
+  const parts = rest.replace(/[:@].*/, '').split('/');
+  if (registry === 'docker.io' && parts.length === 1) parts.unshift('library');
+  const stored = Object.entries(auths ?? {});
+  for (let count = parts.length; count >= 0; count--) {
+    const key = [registry, ...parts.slice(0, count)].join('/');
+    const login = decodeStored(auths?.[key]);
+    if (login !== undefined) return login;
+  }
+  // A file that Docker has written has URLs as keys.
+  return fromFile(
+    Object.fromEntries(stored.filter(([key]) => key.includes('://'))),
+    serverOf(image),
+  );
 }
 
 /** The key must be exactly the server's, and a malformed value is skipped with a warning, as in the docker CLI. */
@@ -78,9 +124,8 @@ function fromVariable(server: string, env: NodeJS.ProcessEnv, warn: Warn): Login
   return auth === undefined ? undefined : decodeAuth(auth);
 }
 
-function fromConfig(server: string, env: NodeJS.ProcessEnv): Login | undefined {
-  const path = join(dockerFolder(env), 'config.json');
-  const remedy = "correct it, or remove it and run 'docker login'";
+function readConfig(path: string, program: string): z.output<typeof configSchema> {
+  const remedy = `correct it, or remove it and run '${program} login'`;
   const parsed = parseEditedJson(readBytes(path, CONFIG_BYTES_MAX, true));
   if ('error' in parsed)
     throw specError(
@@ -89,6 +134,11 @@ function fromConfig(server: string, env: NodeJS.ProcessEnv): Login | undefined {
     );
   const { data: config } = configSchema.safeParse(parsed.value ?? {});
   if (config === undefined) throw specError(path, `malformed: ${remedy}`);
+  return config;
+}
+
+function fromConfig(server: string, env: NodeJS.ProcessEnv): Login | undefined {
+  const config = readConfig(join(dockerFolder(env), 'config.json'), 'docker');
   const helper = config.credHelpers?.[server] ?? config.credsStore;
   return helper ? fromHelper(helper, server, env) : fromFile(config.auths ?? {}, server);
 }
@@ -107,6 +157,10 @@ function fromFile(auths: Readonly<Record<string, Login>>, server: string): Login
   const hostOf = (url: string) => url.replace(/^https?:\/\//, '').split('/')[0];
   const stored =
     auths[server] ?? Object.entries(auths).find(([url]) => hostOf(url) === hostOf(server))?.[1];
+  return decodeStored(stored);
+}
+
+function decodeStored(stored: Login | undefined): Login | undefined {
   const { auth, ...login } = stored ?? {};
   if (!auth) return Object.keys(login).length > 0 ? login : undefined;
   return { ...login, ...decodeAuth(auth) };

@@ -8,8 +8,6 @@ export { isBuiltImage, parseBuiltImage } from './image-name.ts';
 /** Docker's limit is about 125. */
 export const LAYERS_MAX = 256;
 export const CONFIG_BYTES_MAX = 8 << 20;
-/** A registry has this long to tell the digest of a tag, unless the user has asked for that digest. */
-export const PIN_MS_MAX = 5_000;
 
 /** No registry can have this name (RFC 6761 §6.4), so an engine never pulls another image in place of a built one. */
 export const BUILT_HOST = 'shoal.invalid';

@@ -141,6 +141,10 @@ const IMAGE_PROGRESS = {
     shown: 'pulling the image',
   },
   imageInterrupted: { text: 'the download of the image was interrupted, and will resume' },
+  imageDeferred: {
+    text: 'waiting for the registry: {why}',
+    shown: 'waiting for the registry',
+  },
   imageFetching: {
     text: 'fetching the image from {source}',
     shown: 'fetching the image from another node',

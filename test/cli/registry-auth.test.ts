@@ -13,7 +13,13 @@ function loginOf(image: string, config: unknown, variable?: string): unknown {
   writeFileSync(join(folder, 'config.json'), JSON.stringify(config));
   const header = registryAuthOf(
     image,
-    { DOCKER_CONFIG: folder, PATH: folder, DOCKER_AUTH_CONFIG: variable },
+    {
+      DOCKER_CONFIG: folder,
+      HOME: folder,
+      XDG_RUNTIME_DIR: folder,
+      PATH: folder,
+      DOCKER_AUTH_CONFIG: variable,
+    },
     (text) => warnings.push(text),
   );
   if (header === undefined) return undefined;
@@ -92,6 +98,42 @@ t.test('prefers DOCKER_AUTH_CONFIG, and falls back to the file', async (t) => {
     t.match(warnings, [/^DOCKER_AUTH_CONFIG is ignored/]);
     t.notMatch(warnings.join(), auth, 'the warning shows no password');
   }
+});
+
+t.test("reads podman's logins, by the longest part of the name", async (t) => {
+  const file = (users: Readonly<Record<string, string>>) => {
+    const auths = Object.entries(users).map(([key, user]) => [key, { auth: btoa(`${user}:x`) }]);
+    return JSON.stringify({ auths: Object.fromEntries(auths) });
+  };
+  const runtime = { 'docker.io': 'hub', 'a.test': 'host', 'a.test/team': 'team', 'b.test/x': 'x' };
+  const HOME = t.testdir({
+    run: { containers: { 'auth.json': file({ ...runtime, 'd.test': 'podman' }) } },
+    '.config': { containers: { 'auth.json': file({ 'a.test': 'later', 'c.test': 'lasting' }) } },
+    'config.json': file({ 'd.test': 'docker' }),
+    named: file({ 'd.test': 'named' }),
+    broken: '{',
+  });
+  const userOf = (image: string, named?: string) => {
+    const env = { HOME, DOCKER_CONFIG: HOME, XDG_RUNTIME_DIR: join(HOME, 'run') };
+    const header = registryAuthOf(
+      image,
+      { ...env, REGISTRY_AUTH_FILE: named && join(HOME, named) },
+      () => {},
+    );
+    return header && JSON.parse(Buffer.from(header, 'base64url').toString()).username;
+  };
+  for (const [image, user] of [
+    ['nginx', 'hub'],
+    ['a.test/team/app:1', 'team'],
+    ['a.test/teams/app', 'host'],
+    ['b.test/x:1', 'x'],
+    ['b.test/y', undefined],
+    ['c.test/app', 'lasting'],
+    ['d.test/app', 'docker'],
+  ] as const)
+    t.equal(userOf(image), user, image);
+  t.equal(userOf('d.test/app', 'named'), 'named');
+  t.throws(() => userOf('nginx', 'broken'), { message: /malformed.*podman login/ });
 });
 
 t.test('warns if there is no login for an image that is pulled', async (t) => {

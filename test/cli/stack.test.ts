@@ -37,6 +37,8 @@ class FakeSwarm {
   readonly authorized = new Set<string | undefined>();
   requests = 0;
   /** Look-ups at the registry `silent.test`, which get no answer. */
+  /** The status of a look-up while there is no `digest`. */
+  lookUpStatus = 404;
   unanswered = 0;
   /** So many of the next requests meet an agent that restarts. */
   resets = 0;
@@ -72,7 +74,10 @@ class FakeSwarm {
     }
     if (kind === 'tasks') return { status: 200, value: this.tasks };
     if (kind === 'distribution')
-      return { status: this.digest ? 200 : 500, value: { Descriptor: { digest: this.digest } } };
+      return {
+        status: this.digest ? 200 : this.lookUpStatus,
+        value: { Descriptor: { digest: this.digest } },
+      };
     const table = this.objects[kind] ?? new Map<string, Json>();
     if (method !== 'GET') this.calls.push(`${method} ${pathname.replace(/\d+/, '#')}`);
     if (method === 'GET' && ref === '') return { status: 200, value: [...table.values()] };
@@ -121,7 +126,10 @@ async function fakeApi(t: Test): Promise<{ swarm: FakeSwarm; api: SwarmApi }> {
   const server = createServer(async (request, response) => {
     const text = await textOf(request);
     if (swarm.resets-- > 0) return void request.socket.destroy();
-    if (request.url?.startsWith('/distribution/silent.test/')) return void swarm.unanswered++;
+    if (request.url?.startsWith('/distribution/silent.test/')) {
+      swarm.unanswered++;
+      return void setTimeout(() => response.writeHead(500).end('{"message":"silent"}'), 2100);
+    }
     if (request.headers['x-registry-auth'] === 'login') swarm.authorized.add(request.url);
     const { status, value } = swarm.answer(
       request.method ?? '',
@@ -481,11 +489,7 @@ t.test('resolves images as requested, and sends credentials', async (t) => {
     });
     t.equal((await api.service('st_a')).Spec.TaskTemplate.ContainerSpec.Image, want);
   }
-  t.match(warnings, [
-    /x:latest was not resolved/,
-    /x:2 was not/,
-    /x:latest.*resolve-image always$/,
-  ]);
+  t.match(warnings, [/x:latest was not resolved/, /x:2 was not/, /x:latest was not/]);
   t.equal(warnings.length, 3);
   t.strictSame(
     [...swarm.authorized],
@@ -493,10 +497,53 @@ t.test('resolves images as requested, and sends credentials', async (t) => {
       '/services/create',
       '/services/id2/update?version=1',
       '/distribution/x:latest/json',
+      '/distribution/x:latest/json?known=sha256:1',
       '/distribution/x:2/json',
+      '/distribution/x:2/json?known=sha256:2',
+      '/distribution/x:2/json?known=sha256:3',
     ],
   );
 });
+
+t.test(
+  'a look-up without a result changes nothing, unless only the nodes may have the image',
+  async (t) => {
+    // The columns are the status, and whether these succeed: a new tag, the same with `always`, and a pinned tag.
+    const rows = [
+      [404, true, true, true],
+      [403, true, true, false],
+      [500, true, false, false],
+      [501, true, false, false],
+      [429, false, false, false],
+      [503, false, false, false],
+    ] as const;
+    for (const [lookUpStatus, ...expected] of rows) {
+      const { swarm, api } = await fakeApi(t);
+      const succeeds = (image: string, resolveImage?: DeployOptions['resolveImage']) => {
+        const writes = swarm.calls.length;
+        return deploy(api, stackOf(`a: {image: "${image}"}`), [], { resolveImage }).then(
+          () => true,
+          ({ message }) => {
+            t.match(message, /cannot tell which image .* pass --resolve-image/);
+            t.strictSame(
+              swarm.calls.slice(writes).filter((one) => one.includes('/services')),
+              [],
+            );
+            return false;
+          },
+        );
+      };
+      swarm.digest = 'sha256:1';
+      await succeeds('x:1');
+      Object.assign(swarm, { digest: undefined, lookUpStatus });
+      const pinned = await succeeds('x:1');
+      t.ok(await succeeds('x:1', 'changed'));
+      const outcomes = [await succeeds('x:2'), await succeeds('x:3', 'always'), pinned];
+      t.strictSame(outcomes, expected, `status ${lookUpStatus}`);
+      t.ok(await succeeds('x:4', 'never'));
+    }
+  },
+);
 
 t.test('warns if an unresolved tag replaces its uploaded copy', async (t) => {
   for (const [digest, count] of [
@@ -526,7 +573,7 @@ t.test('a silent registry delays only the first deployment, and only once', asyn
   const seen: string[] = [];
   const warn = (text: string) => seen.push(`${swarm.unanswered} ${text}`);
   for (const _ of [1, 2]) await deploy(api, stack, [], { resolveImage: undefined, warn });
-  t.match(seen, { length: 6, 0: /^4 image .* no response within 5 s/ });
+  t.match(seen, { length: 6, 0: /^4 image .* silent; .*resolve-image always$/ });
   t.equal(swarm.objects['services']?.size, 7);
   t.equal(swarm.unanswered, 4);
 });
@@ -771,6 +818,35 @@ t.test('a service with image and build is built only if its image cannot be had'
     const missing = await findMissingImages(api, 'st', loaded.file, () => undefined);
     const [web] = toStack(withBuilds(loaded, missing), 'st', () => {}).services;
     t.equal(web?.build !== undefined, isBuilt, `${keys}, digest ${digest}`);
+  }
+});
+
+t.test('only an image that is known to be absent is built', async (t) => {
+  const auths = { 'https://index.docker.io/v1/': { auth: btoa('me:secret') } };
+  const folder = t.testdir({ Dockerfile: '', 'config.json': JSON.stringify({ auths }) });
+  const [anonymous, loggedIn] = [
+    { DOCKER_CONFIG: join(folder, 'none') },
+    { DOCKER_CONFIG: folder },
+  ];
+  const rows = [
+    ['r.test/app', 404, anonymous, ['web']],
+    ['me/app', 403, anonymous, ['web']],
+    ['me/app', 403, loggedIn, /--with-registry-auth, or pass --build/],
+    ['r.test/app', 403, anonymous, /--with-registry-auth, or pass --build/],
+    ['me/app', 429, anonymous, /try again later, or pass --build/],
+    ['me/app', 503, anonymous, /try again later, or pass --build/],
+    ['me/app', 500, anonymous, /try again later, or pass --build/],
+    ['me/app', 501, anonymous, []],
+  ] as const;
+  for (const [image, lookUpStatus, env, expected] of rows) {
+    const { swarm, api } = await fakeApi(t);
+    Object.assign(swarm, { digest: undefined, lookUpStatus });
+    const path = join(folder, 'compose.yml');
+    writeFileSync(path, `services: {web: {image: ${image}, build: .}}`);
+    const { file } = loadCompose({ paths: [path], env: {}, warn: () => {} });
+    const missing = findMissingImages(api, 'st', file, () => undefined, { ...env, HOME: folder });
+    if (expected instanceof RegExp) await t.rejects(missing, expected);
+    else t.strictSame(await missing, expected, `${image} ${lookUpStatus}`);
   }
 });
 

@@ -19,6 +19,7 @@ import { BlobStore, UNUSED_MS } from '../../src/features/images/node/blob-store.
 import { distributionRoute, pinImage } from '../../src/features/images/node/distribution.ts';
 import type { FetchParts } from '../../src/features/images/node/fetch.ts';
 import { LocalImages } from '../../src/features/images/node/local-images.ts';
+import { Registries } from '../../src/features/images/node/registries.ts';
 import { ImageReplicator } from '../../src/features/images/node/replicator.ts';
 import { formatBuiltImage } from '../../src/model/images.ts';
 import { EngineImages } from '../../src/runtime/index.ts';
@@ -152,8 +153,9 @@ t.test("current Docker with containerd's store", { skip, timeout: 180_000 }, asy
   await t.test('a tag is pinned', async (t) => {
     const { index } = publish(imageWith(createLayer()));
     const tag = '127.0.0.1:5000/app:index';
-    t.equal(await pinImage(engine, tag), `${tag}@${index}`);
-    await t.rejects(pinImage(engine, `${tag}2`), { name: 'EngineError' });
+    const registries = new Registries(() => engine, {});
+    t.equal(await pinImage(registries, tag), `${tag}@${index}`);
+    await t.rejects(pinImage(registries, `${tag}2`), { message: /manifest|not found/ });
   });
 });
 
@@ -206,7 +208,8 @@ for (const tool of [undefined, 'podman-5']) {
       const engine = new EngineImages(socket);
       const lookUp = async (tag: string) => {
         const param = (name: string) => (name === '*' ? `app:${tag}/json` : host);
-        return distributionRoute(() => engine).handle({
+        return distributionRoute(async () => new Registries(() => engine, {})).handle({
+          query: new URLSearchParams(),
           param,
           header: () => '',
         } as unknown as Call);
@@ -219,7 +222,7 @@ for (const tool of [undefined, 'podman-5']) {
           );
           t.match(await lookUp(tag), { status: 200, value: { Descriptor: { digest }, Platforms } });
         }
-        t.match(await lookUp('absent'), { status: 503, value: { message: /status 404/ } });
+        t.match(await lookUp('absent'), { status: 404, value: { message: /status 404/ } });
       } finally {
         engine.close();
         service.kill();

@@ -222,11 +222,11 @@ t.test('images travel between real engines', { skip, timeout: 300_000 }, async (
     t.match(fetchesOf('node3', image), [{ from: 'node2' }]);
 
     await create('cache', absent, '--restart-condition', 'none');
-    const error = await until('the task fails', 60_000, async () =>
+    const { Message } = await until('the task waits', 60_000, async () =>
       (await tasksOf('cache'))
-        .map(({ Status }) => Status.Err)
-        .find((text) => /supply/.test(text ?? '')),
+        .map(({ Status }) => Status)
+        .find(({ Message }) => Message.startsWith('waiting for the registry')),
     );
-    t.match(error, /127\.0\.0\.1:5000.*; no other node can supply the image: make its registry/);
+    t.match(Message, /127\.0\.0\.1:5000/);
   });
 });

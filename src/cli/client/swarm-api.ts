@@ -4,11 +4,10 @@ import type { RouteChanges } from '../../model/network-routes.ts';
 import { DEPLOY_LOCK_HEADER, SHARERS_HEADER, type StackHistory } from '../../model/releases.ts';
 import { NAMESPACE_LABEL } from '../../model/service-model.ts';
 import { CliError, ignoreCliError } from '../error.ts';
-import { AgentClient } from './agent-client.ts';
+import type { AgentClient } from './agent-client.ts';
 import type {
   BlobCollection,
   BlobJson,
-  DistributionJson,
   NetworkJson,
   ServiceJson,
   ServiceSpecJson,
@@ -153,17 +152,6 @@ export class SwarmApi {
 
   async updateBlob(kind: BlobCollection, { ID, Version }: BlobJson, spec: unknown): Promise<void> {
     await this.#write(`/${kind}/${ID}/update?version=${Version.Index}`, spec);
-  }
-
-  /** Asks the image's registry, through the node's container engine. */
-  async distribution(
-    image: string,
-    auth: string | undefined,
-    signal: AbortSignal,
-  ): Promise<DistributionJson> {
-    const client = new AgentClient(this.client.socketPath, undefined, signal);
-    const path = `/distribution/${image}/json`;
-    return (await client.call('GET', path, undefined, authHeader(auth))) as DistributionJson;
   }
 
   /** @param sharers The other services of its file that write to the same data. */

@@ -47,7 +47,7 @@ const SHARED = [
   ['--log-driver <name>', 'log driver'],
   ['--oom-score-adj <n>', 'OOM killer score adjustment, from -1000 to 1000'],
   ['--isolation <mode>', 'container isolation technology (no effect on Linux)'],
-  ['--no-resolve-image', 'do not pin the image to a digest (always the case for this command)'],
+  ['--no-resolve-image', 'do not pin the image to a digest'],
   REGISTRY_AUTH_FLAG,
   ['--init', 'run an init process in each task'],
   ['-t, --tty', 'allocate a pseudo-terminal'],

@@ -21,7 +21,7 @@ import {
 import { LINK_BYTES_PER_SECOND } from './network.ts';
 import { type Observations, overlaps, type Request, Stuck } from './observations.ts';
 import { findOperation } from './operations.ts';
-import { CLAIM_MS, type Operator, type TaskRow } from './operator.ts';
+import { CLAIM_MS, type Operator } from './operator.ts';
 import type { Step } from './step.ts';
 import { readStore } from './stores.ts';
 import type { World } from './world.ts';
@@ -35,7 +35,6 @@ const REPORT_LAG_MS = 20_000;
 /** Gossip and the session need a few kB a second, so this much can only be an image. */
 const DOWNLOAD_BYTES = 2 * LINK_BYTES_PER_SECOND;
 const DOWNLOAD_WINDOW_MS = 4_000;
-const NO_SUPPLIER = 'no other node can supply the image';
 const LIST_TASKS = 'docker ps -q -f label=com.docker.swarm.task.id';
 
 export class Driver {
@@ -43,8 +42,6 @@ export class Driver {
   readonly #seen: Observations;
   readonly #operator: Operator;
   readonly #log: Log;
-  /** The release's tasks at the moment when this step took the registry away, if it did. */
-  #pulling: readonly TaskRow[] | undefined;
 
   constructor(world: World, seen: Observations, operator: Operator, log: Log) {
     this.#world = world;
@@ -58,13 +55,11 @@ export class Driver {
     const { service } = step;
     const context = { world: this.#world, seen: this.#seen, operator: this.#operator };
     const operate = await findOperation(step.operation).prepare(context, step);
-    this.#pulling = undefined;
     await this.#operateUnderFaults(step, operate);
     const isBroken = this.#operator.isBroken(service);
     const hasLostPower = step.faults.some((name) => findFault(name).kind === 'power');
-    // A working version fails if its node reboots within the monitor period, or cannot begin its pull.
-    const mayHaveFailed =
-      (step.when === 'switch' && hasLostPower) || (await this.#hasPulledTooLate(service));
+    // A working version fails if its node reboots within the monitor period.
+    const mayHaveFailed = step.when === 'switch' && hasLostPower;
     if (isBroken || mayHaveFailed) await this.#untilQuiet(service);
     if (isBroken || (mayHaveFailed && (await this.#hasFailed(service)))) {
       await this.#audit(service);
@@ -73,18 +68,6 @@ export class Driver {
     await this.untilServed();
     await this.#audit(service);
     await this.#readStores();
-  }
-
-  /**
-   * Returns whether a node that had no task of the release when the registry was lost has since failed to get the
-   * image. A download that had begun must resume, so its failure is not excused.
-   */
-  async #hasPulledTooLate(service: ServiceName): Promise<boolean> {
-    if (this.#pulling === undefined) return false;
-    const begun = new Set(this.#pulling.map((task) => task.Node));
-    const tasks = await this.#operator.listNewTasks(service);
-    const failed = tasks.filter((task) => task.Error.includes(NO_SUPPLIER));
-    return failed.length > 0 && !failed.some((task) => begun.has(task.Node));
   }
 
   /** Returns whether the update has ended as a failure. A rollback that does not end is not excused. */
@@ -215,8 +198,6 @@ export class Driver {
       untilEmpty,
       untilManaged,
     };
-    if (step.change === 'image' && faults.some((name) => findFault(name).lacksRegistry))
-      this.#pulling = await this.#operator.listNewTasks(step.service);
     const endings: (() => Promise<void>)[] = [];
     for (const name of faults) {
       const fault = findFault(name);

@@ -26,8 +26,6 @@ export interface Fault {
   readonly kind?: Disturbance['kind'];
   readonly isSiteWide?: true;
   readonly lacksLan?: boolean;
-  /** The site stays in the swarm over its backup, but its hosts' default route does not reach the registry. */
-  readonly lacksRegistry?: true;
   /** The fault needs a victim whose site has this many uplinks. */
   readonly uplinksMin?: number;
   readonly needsManager?: true;
@@ -159,7 +157,7 @@ const LEADER_ON_BACKUP: Fault = {
 
 const FAULTS = {
   'cut-link': { ...dropOnUplinks(Infinity, 100), kind: 'link', isSiteWide: true, uplinksMin: 1 },
-  'cut-fibre': { ...dropOnUplinks(1, 100), lacksRegistry: true, uplinksMin: 2 },
+  'cut-fibre': { ...dropOnUplinks(1, 100), uplinksMin: 2 },
   'lossy-fibre': { ...dropOnUplinks(1, 30), uplinksMin: 2 },
   'cut-power': {
     begin: ({ world, victim }) => world.powerOff(victim),

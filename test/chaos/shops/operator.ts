@@ -47,12 +47,6 @@ interface NodeJson {
   readonly ManagerStatus?: { readonly Reachability: string };
 }
 
-export interface TaskRow {
-  readonly Node: string;
-  readonly Image: string;
-  readonly Error: string;
-}
-
 export interface OperationContext {
   readonly world: World;
   readonly seen: Observations;
@@ -191,14 +185,6 @@ export class Operator {
       await this.must(`shoal service inspect ${names}`),
     );
     return services.flatMap(({ UpdateStatus }) => UpdateStatus?.State ?? []);
-  }
-
-  /** Returns the tasks, also the ended ones, that have the image of the service's latest release. @throws Stuck */
-  async listNewTasks(service: ServiceName): Promise<TaskRow[]> {
-    const names = listStacks(service).map(fullNameOf).join(' ');
-    const lines = await this.must(`shoal service ps --no-trunc --format '{{json .}}' ${names}`);
-    const tasks: TaskRow[] = JSON.parse(`[${lines.trim().split('\n').join()}]`);
-    return tasks.filter(({ Image }) => Image.includes(`:${this.#latest.get(service)?.image}@`));
   }
 
   #listVersions(service: ServiceName): string[] {

@@ -7,8 +7,13 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { writeReason } from '../../../src/model/task-reasons.ts';
 import { EngineClient, EngineError } from '../../../src/runtime/engine/io/engine-client.ts';
 import { Images, type PullLimits } from '../../../src/runtime/engine/io/images.ts';
-import { isTransientFailure } from '../../../src/runtime/engine/wire/pull-failure.ts';
-import { type Resumer, type RuntimeTask, TransientPullError } from '../../../src/runtime/index.ts';
+import {
+  type RegistryFault,
+  type RegistryProbe,
+  type Resumer,
+  type RuntimeTask,
+  TransientPullError,
+} from '../../../src/runtime/index.ts';
 import { temporaryFolder } from '../../api/harness.ts';
 import { until } from '../../support/until.ts';
 
@@ -37,10 +42,18 @@ const succeeds: Script = (response) => response.end(BEGIN + bytes(20e6));
 const breaks: Script = (response) => response.end(BEGIN + bytes(1e6) + line({ error: RESET }));
 const begins: Script = (response) => response.write(BEGIN);
 const refuses =
-  (message: string): Script =>
+  (message: string, status = 500): Script =>
   (response) =>
-    response.writeHead(500).end(line({ message }));
+    response.writeHead(status).end(line({ message }));
 const offline = refuses('dial tcp: lookup registry.test: no such host');
+
+const notNow = refuses('Not now.');
+
+const fault = (failure: RegistryFault['failure']): RegistryFault => ({
+  failure,
+  reason: failure,
+  isResponse: failure !== 'unreachable',
+});
 
 /** The engine responds to each pull with the next script, and repeats the last one. */
 async function open(
@@ -50,10 +63,30 @@ async function open(
   resume: Resumer['resume'] = () => Promise.reject(new Error('unsupported')),
 ) {
   const pulls: ServerResponse[] = [];
+  const registry = {
+    isPodman: false,
+    /** The results of the next probes. The last one is repeated. */
+    faults: [fault('unreachable')] as (RegistryFault | undefined)[],
+    digest: undefined as string | undefined,
+    isPaused: false,
+    rereads: [] as boolean[],
+    isBackingOff: async (): Promise<boolean> => registry.isPaused,
+    findDigest: async (): Promise<string | undefined> => registry.digest,
+    async probe(order: Parameters<RegistryProbe['probe']>[0]): Promise<RegistryFault | undefined> {
+      return registry.faults.at(
+        Math.min(registry.rereads.push(order.rereadsManifest), registry.faults.length) - 1,
+      );
+    },
+  };
   const server = createServer(({ url = '' }, response) => {
     if (url.includes('/images/create'))
       (scripts[pulls.push(response) - 1] ?? scripts.at(-1))?.(response);
-    else response.writeHead(url.includes('missing') ? 404 : 200).end('{}');
+    else {
+      if (registry.isPodman) response.setHeader('libpod-api-version', '5');
+      response
+        .writeHead(url.includes('missing') ? 404 : 200)
+        .end(line({ RepoDigests: ['app@old'] }));
+    }
   });
   const socket = join(temporaryFolder(t), 'engine.sock');
   await once(server.listen(socket), 'listening');
@@ -65,7 +98,7 @@ async function open(
     setUnfinished: async (image, isSet) => void (isSet ? marks.add(image) : marks.delete(image)),
   };
   const obtain = () => Promise.reject(new Error('no node has it'));
-  const imagePeers = { sharesPulls: false, resumer, obtain, afterPull() {} };
+  const imagePeers = { sharesPulls: false, resumer, registry, obtain, afterPull() {} };
   const images = new Images(client, { imagePeers }, silentLogger, { ...LIMITS, ...limits });
   t.teardown(() => {
     images.close();
@@ -77,27 +110,77 @@ async function open(
     images.ensure({ container: { image }, ...more } as RuntimeTask, signal, (message) => {
       if (message !== undefined) messages.push(message);
     });
-  return { ensure, pulls, marks, messages };
+  return { ensure, pulls, marks, messages, registry };
 }
 
-t.test("the engines' messages tell an outage from a definite error", async (t) => {
-  for (const message of [
-    `failed to copy: ${RESET}`,
-    'Get "https://r/v2/": dial tcp 192.0.2.2:443: connect: network is unreachable',
-    'Get "https://r/v2/": net/http: request canceled (Client.Timeout exceeded while awaiting headers)',
-    'writing blob: storing blob to file "/var/tmp/1": happened during read: unexpected EOF',
-    'received unexpected HTTP status: 503 Service Unavailable',
-  ])
-    t.ok(isTransientFailure(message), message);
-  for (const message of [
-    'manifest for app:1 not found: manifest unknown',
-    'pull access denied for app, repository does not exist',
-    'no matching manifest for linux/amd64 in the manifest list entries',
-    'write /var/lib/docker/tmp/GetImageBlob1: no space left on device',
-    'failed to register layer: unexpected EOF',
-    'filesystem layer verification failed for digest sha256:ab',
-  ])
-    t.notOk(isTransientFailure(message), message);
+t.test('statuses decide whether a failed pull is final', async (t) => {
+  const full: Script = (response) =>
+    response.end(BEGIN + line({ error: 'no space left on device' }));
+  const rejectsLayer: Script = (response) => response.end(BEGIN + line({ error: 'Not now.' }));
+  // The last column has the number of pulls after which the task fails. The fifth pull would succeed.
+  const rows: [Script, RegistryFault | undefined, number | undefined][] = [
+    [notNow, fault('absent'), 1],
+    [notNow, fault('denied'), 1],
+    [notNow, fault('unreachable'), 1],
+    [notNow, undefined, 3],
+    [rejectsLayer, fault('denied'), 3],
+    [rejectsLayer, fault('unreachable'), undefined],
+    [refuses('Not now.', 429), fault('unreachable'), undefined],
+    [refuses('Not now.', 503), fault('unreachable'), undefined],
+    [refuses('too many requests', 404), fault('unavailable'), 1],
+    [refuses('too many requests', 403), fault('unavailable'), 1],
+    [full, fault('unreachable'), 1],
+  ];
+  for (const [at, [script, found, count]] of rows.entries()) {
+    const { ensure, pulls, registry } = await open(t, [script, script, script, script, succeeds]);
+    registry.faults = [found];
+    const hasFailed = await ensure('missing:1').then(() => false, Boolean);
+    t.equal(hasFailed ? pulls.length : undefined, count, `row ${at}`);
+  }
+});
+
+t.test('the engine does not pull while the registry fails, and the task says why', async (t) => {
+  const { ensure, pulls, registry, messages, marks } = await open(t, [notNow, succeeds]);
+  registry.faults = [...Array(4).fill(fault('unavailable')), undefined];
+  await ensure('missing:1');
+  t.equal(pulls.length, 2);
+  t.strictSame(registry.rereads, [true, false, false, false, false]);
+  t.strictSame(messages, ['waiting for the registry: unavailable']);
+  t.equal(marks.size, 0);
+
+  const paused = await open(t, [succeeds]);
+  Object.assign(paused.registry, { isPaused: true, faults: [fault('unavailable')] });
+  const done = paused.ensure('missing:2');
+  await until(() => paused.registry.rereads.length > 2);
+  t.equal(paused.pulls.length, 0, "also not for the first time, during another image's backoff");
+  Object.assign(paused.registry, { isPaused: false, faults: [undefined] });
+  await done;
+});
+
+t.test('podman pulls a tag only if that may have moved', async (t) => {
+  for (const [digest, count] of [
+    ['old', 0],
+    ['new', 1],
+    [undefined, 1],
+  ] as const) {
+    const { ensure, pulls, registry } = await open(t, [succeeds]);
+    Object.assign(registry, { isPodman: true, digest });
+    await ensure('app:1');
+    t.equal(pulls.length, count, String(digest));
+  }
+});
+
+t.test('a rate limit makes a task use the local image only if that may be current', async (t) => {
+  for (const [digest, count] of [
+    ['old', 1],
+    [undefined, 1],
+    ['new', 2],
+  ] as const) {
+    const { ensure, pulls, registry } = await open(t, [refuses('Not now.', 429), succeeds]);
+    Object.assign(registry, { digest, faults: [fault('unavailable'), undefined] });
+    await ensure('app:1');
+    t.equal(pulls.length, count, String(digest));
+  }
 });
 
 t.test('only a pull that has received bytes waits out an outage', async (t) => {
@@ -113,7 +196,7 @@ t.test('only a pull that has received bytes waits out an outage', async (t) => {
 });
 
 t.test('a definite error ends the wait', async (t) => {
-  const { ensure, marks } = await open(t, [breaks, offline, refuses('manifest unknown')]);
+  const { ensure, marks } = await open(t, [breaks, offline, refuses('manifest unknown', 404)]);
   await t.rejects(ensure('missing:1'), { message: 'manifest unknown' });
   t.equal(marks.size, 0);
 });
@@ -128,8 +211,8 @@ t.test("an earlier agent's download counts as begun", async (t) => {
 t.test('the resumer replaces the engine only after an interruption', async (t) => {
   const ids: unknown[] = [];
   const resume: Resumer['resume'] = async (order) => {
-    ids.push(order.layerIds());
-    order.onTakeover();
+    ids.push([order.digest, ...order.layerIds()]);
+    order.onTakeover('pin');
     order.onBytes({ haveBytes: ids.length, totalBytes: 2 });
     if (ids.length === 1) throw new TransientPullError('aborted');
   };
@@ -138,7 +221,11 @@ t.test('the resumer replaces the engine only after an interruption', async (t) =
 
   const { ensure, pulls } = await open(t, [breaks, begins], {}, resume);
   await ensure('missing:1');
-  t.strictSame(ids, [[LAYER], [LAYER]]);
+  t.strictSame(ids, [
+    [undefined, LAYER],
+    ['pin', LAYER],
+  ]);
+  t.equal(pulls.length, 2, 'a resumption needs no further pull');
   await until(() => pulls.every(({ closed }) => closed));
 
   const restarts: Script = (response) => response.write(BEGIN + bytes(1e6) + BEGIN);
@@ -150,7 +237,7 @@ t.test('the engine continues if the resumer cannot', async (t) => {
   const fail =
     (error: Error): Resumer['resume'] =>
     async ({ onTakeover }) => {
-      onTakeover();
+      onTakeover('pin');
       throw error;
     };
   const scripts = [breaks, begins, succeeds];

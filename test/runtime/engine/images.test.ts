@@ -215,23 +215,24 @@ t.test('other nodes are asked only for a pinned image, and after its registry', 
   const { ensure, pulls } = await open(t, 'down', PATIENT, {
     sharesPulls: false,
     afterPull: () => t.fail('no pull has succeeded'),
-    async obtain({ image }) {
+    async obtain({ image, pull }) {
       asked.push(image);
-      throw new Error('no node has it');
+      throw new Error(pull ? 'the pull may be repeated' : 'no node has it');
     },
   });
   await t.rejects(ensure('missing:1'), { message: 'connection refused' });
   t.strictSame(asked, []);
-  await t.rejects(ensure(`missing@sha256:${hex}`), {
-    message: 'connection refused; no node has it',
+  await t.rejects(ensure(`missing@sha256:${hex}`), { message: 'the pull may be repeated' });
+  await t.rejects(ensure(`missing-unknown@sha256:${hex}`), {
+    message: 'manifest unknown; no node has it',
   });
   await t.rejects(ensure(`shoal.invalid/missing:${hex}`), { message: 'no node has it' });
   await ensure(`shoal.invalid/present:${hex}`);
   await ensure('shoal.invalid/present:latest');
   for (const tag of ['', ':latest', `:${hex.slice(0, 12)}`, `@sha256:${hex}`])
     await t.rejects(ensure(`shoal.invalid/missing${tag}`), { message: /not the whole name/ }, tag);
-  t.equal(asked.length, 2);
-  t.equal(pulls.length, 2, 'a built image is never pulled');
+  t.equal(asked.length, 3);
+  t.equal(pulls.length, 3, 'a built image is never pulled');
 });
 
 t.test('a task waits if the engine was away while a node supplied its image', async (t) => {

@@ -30,6 +30,7 @@ import { DownloadMarks } from './download-marks.ts';
 import { Fetch, type FetchOrder, type FetchParts } from './fetch.ts';
 import { LocalImages } from './local-images.ts';
 import { ManifestStore } from './manifest-store.ts';
+import type { Registries } from './registries.ts';
 import { RegistryDownloader } from './registry-download.ts';
 import { ImageReplicator } from './replicator.ts';
 import { ImageServer, LATER } from './server.ts';
@@ -61,6 +62,7 @@ export interface ExchangeOptions
   readonly ledgerPath: string;
   readonly manifestsFolder: string;
   readonly swarm: ImageSwarm;
+  readonly registries: Registries;
   /** Returns `undefined` while no engine answers. */
   engine(): EngineImages | undefined;
 }
@@ -82,6 +84,7 @@ export class ImageExchange {
   constructor({
     swarm,
     engine,
+    registries,
     manifestsFolder,
     ledgerPath,
     isEngineShort,
@@ -93,10 +96,10 @@ export class ImageExchange {
       (await authority.kept()).flatMap((image) => parseBuiltImage(image) ?? []);
     const local = new LocalImages(new BlobStore({ ...disk, keptConfigs }), engine, signal);
     const slots = new WorkSlots(DOWNLOADS_MAX, DOWNLOAD_SLOT_MS);
-    const manifestStore = new ManifestStore(manifestsFolder, swarm, signal);
+    const manifestStore = new ManifestStore(manifestsFolder, swarm, registries, signal);
     const marks = new DownloadMarks(disk.folder);
     this.#parts = { swarm, local, authority, manifestStore, marks, slots, isEngineShort };
-    this.downloader = new RegistryDownloader(local, swarm.times.answerMs);
+    this.downloader = new RegistryDownloader(local, registries, swarm.times.answerMs);
     this.collector = new ImageCollector(this.#parts, ledgerPath);
     const sources = {
       fetch: (image: string) => this.#obtain({ image, signal, onProgress() {} }, false),

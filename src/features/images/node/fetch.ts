@@ -64,7 +64,7 @@ interface Failure {
 }
 
 /** A node calls `pull` if its site lacks the image, before it asks nodes elsewhere. */
-export interface FetchOrder extends Pick<ImageOrder, 'image' | 'pull' | 'isPullInterrupted'> {
+export interface FetchOrder extends Pick<ImageOrder, 'image' | 'pull' | 'interruption'> {
   /** A replica holder wants the image in its store, and needs no engine. */
   readonly target: 'engine' | 'store';
   /** Only a task waits out an interruption. Background copies fail, so that they are reported, and are retried later. */
@@ -94,8 +94,10 @@ export class Fetch {
   #receivedBytes = 0;
   /** Bytes of a layer have arrived, possibly under an earlier agent or at another node of the site. */
   #hasBegun: boolean;
-  /** Cleared when further bytes arrive. */
-  #isInterrupted = false;
+  /** The task's message during an interruption; cleared when further bytes arrive. */
+  #interruption: string | undefined;
+  /** The registry has put the pull off before it began, so there is no download to mark. */
+  #isPullDeferred: boolean;
   #skipsPull: boolean;
   #marked: Promise<void> | undefined;
 
@@ -104,14 +106,15 @@ export class Fetch {
     this.#order = order;
     this.#signal = signal;
     this.#pull = order.pull;
-    this.#skipsPull = order.isPullInterrupted ?? false;
+    this.#skipsPull = order.interruption !== undefined;
     this.#hasBegun = this.#skipsPull || (order.isForTask && parts.marks.isUnfinished(order.image));
-    this.#isInterrupted = this.#skipsPull;
+    this.#isPullDeferred = order.interruption?.history.hasBegun === false;
+    this.#interruption = order.interruption?.progress;
   }
 
   /** The message stays the same during an interruption, because clients take any change for progress. */
   get progress(): string {
-    return this.#isInterrupted ? writeReason('imageInterrupted') : this.#progress;
+    return this.#interruption ?? this.#progress;
   }
 
   /** The other nodes of the site see this. A node of another platform needs another image. */
@@ -168,9 +171,10 @@ export class Fetch {
   }
 
   async #awaitResumption(pauseMs: number): Promise<void> {
-    this.#isInterrupted = true;
+    this.#interruption ??= writeReason('imageInterrupted');
     for (const [id, { isTransient }] of this.#failures) if (isTransient) this.#failures.delete(id);
-    await this.#parts.marks.setUnfinished(this.#order.image, true);
+    if (!this.#isPullDeferred || this.#marked !== undefined)
+      await this.#parts.marks.setUnfinished(this.#order.image, true);
     // A pull has its own backoff.
     if (this.#pull === undefined) await this.#pause(pauseMs);
     this.#waitsUntilMs = performance.now() + WAIT_MS_MAX;
@@ -243,16 +247,18 @@ export class Fetch {
     try {
       await pull(this.#signal, (progress) => {
         this.#progress = progress;
-        this.#isInterrupted = false;
+        this.#interruption = undefined;
       });
       return true;
     } catch (error) {
       this.#signal.throwIfAborted();
       if (isEngineLost(error)) throw error;
-      this.#isInterrupted = error instanceof DownloadInterrupted;
+      const isInterrupted = error instanceof DownloadInterrupted;
+      this.#interruption = isInterrupted ? error.progress : undefined;
+      this.#isPullDeferred = isInterrupted && !error.history.hasBegun;
       // After a definite error of the registry, only a transfer from a node is worth waiting for.
-      this.#hasBegun = this.#isInterrupted || this.#marked !== undefined;
-      if (this.#isInterrupted) return false;
+      this.#hasBegun = isInterrupted || this.#marked !== undefined;
+      if (isInterrupted) return false;
       this.#pull = undefined;
       this.#pullError = error as Error;
       return false;
@@ -401,7 +407,7 @@ export class Fetch {
         const amount = `${(have / 1e6).toFixed(1)} of ${(bytes / 1e6).toFixed(1)} MB`;
         if (place) {
           this.#markBegun();
-          this.#isInterrupted = false;
+          this.#interruption = undefined;
         }
         this.#progress = writeReason('imageFetching', {
           source: part ? `${peer.hostname}${part}, ${amount}` : peer.hostname,

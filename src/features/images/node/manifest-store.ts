@@ -3,10 +3,12 @@ import { join } from 'node:path';
 import { compareText } from '../../../base/collections.ts';
 import { waitAtMost } from '../../../base/io/wait-at-most.ts';
 import { digestHex } from '../../../model/images.ts';
+import { LOOK_UP_MS_MAX } from '../../../model/registry-outcome.ts';
 import type { EngineImages } from '../../../runtime/index.ts';
 import { listNeededImages } from '../core/directory.ts';
 import { digestOfText, followChain, type ManifestChain, pinOf } from '../wire/manifests.ts';
 import { PEER_PATHS, type Pulled, type PulledAnswer, pulledAnswer } from '../wire/protocol.ts';
+import type { Registries } from './registries.ts';
 import { fetchChain } from './registry.ts';
 import { askUntilDone, type ImageSwarm, PeerError } from './swarm.ts';
 
@@ -30,15 +32,17 @@ interface Turns {
 export class ManifestStore {
   readonly #folder: string;
   readonly #swarm: ImageSwarm;
+  readonly #registries: Registries;
   readonly #closing: AbortSignal;
   /** This node is getting the manifests of these digests. */
   readonly #pending = new Map<string, Promise<void>>();
   /** The key is a digest and a platform. */
   readonly #turns = new Map<string, Turns>();
 
-  constructor(folder: string, swarm: ImageSwarm, closing: AbortSignal) {
+  constructor(folder: string, swarm: ImageSwarm, registries: Registries, closing: AbortSignal) {
     this.#folder = folder;
     this.#swarm = swarm;
+    this.#registries = registries;
     this.#closing = closing;
   }
 
@@ -140,9 +144,8 @@ export class ManifestStore {
     chain ??= await this.accept(image, platform, answer.manifests);
     if (!answer.isYourTurn) return;
     try {
-      const config = await engine.registryConfig();
-      const signal = AbortSignal.any([this.#closing, AbortSignal.timeout(swarm.times.answerMs)]);
-      chain ??= await fetchChain({ image, platform, auth, config, signal });
+      const signal = AbortSignal.any([this.#closing, AbortSignal.timeout(LOOK_UP_MS_MAX)]);
+      chain ??= await fetchChain(await this.#registries.complete({ image, auth, signal }));
       await this.accept(image, platform, chain.manifests);
     } finally {
       // An empty list ends the turn too.

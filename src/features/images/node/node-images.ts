@@ -15,6 +15,7 @@ import {
   type ImageOrder,
   type ImagePeers,
   type NewImage,
+  type RegistryProbe,
   type Resumer,
 } from '../../../runtime/index.ts';
 import type { ImagePeer } from '../core/choices.ts';
@@ -23,6 +24,7 @@ import { PEER_PATHS, TIMES } from '../wire/protocol.ts';
 import { canPull, distributionRoute, pinImage } from './distribution.ts';
 import { DownloadMarks } from './download-marks.ts';
 import type { ImageExchange } from './exchange.ts';
+import type { Registries } from './registries.ts';
 
 const TICK_MS = 60_000;
 /** Spare copies follow a change this soon, because a CI job's registry token may expire with the job. */
@@ -43,10 +45,15 @@ export function imageRoutes(open: () => Promise<ImageExchange>): Route[] {
 export class NodeImages implements ImagePeers {
   readonly sharesPulls: boolean;
   readonly resumer: Resumer;
+  readonly registry: RegistryProbe = {
+    isBackingOff: async (order) => (await this.#registries)?.isBackingOff(order) ?? false,
+    findDigest: async (order) => (await this.#openRegistries()).findDigest(order),
+    probe: async (order) => (await this.#openRegistries()).probe(order),
+  };
   readonly routes = [
     ...imageRoutes(() => this.#open()),
     distributionRoute(
-      () => this.#engine(),
+      () => this.#engine() && this.#openRegistries(),
       (image) => this.#isSuppliedLocally(image),
     ),
   ];
@@ -54,6 +61,7 @@ export class NodeImages implements ImagePeers {
   readonly #folder: string;
   readonly #ledgerPath: string;
   readonly #engineImages: EngineImages;
+  #registries: Promise<Registries> | undefined;
   #exchange: Promise<ImageExchange> | undefined;
   readonly #timer = setTimeout(() => void this.#tick(), TICK_MS).unref();
   /** Set from the scheduling of a pass over the spare copies until its end. */
@@ -93,16 +101,15 @@ export class NodeImages implements ImagePeers {
   }
 
   async pin(image: string): Promise<string> {
-    const engine = this.#engine();
-    if (engine === undefined || (await this.#isSuppliedLocally(image))) return image;
-    return pinImage(engine, image).catch(({ message }: Error) => {
+    if (this.#engine() === undefined || (await this.#isSuppliedLocally(image))) return image;
+    return pinImage(await this.#openRegistries(), image).catch(({ message }: Error) => {
       this.#options.log.info({ image, error: message }, 'image not pinned');
       return image;
     });
   }
 
   async hasOwnCopy(caller: Caller, image: string, auth: string | undefined): Promise<boolean> {
-    if (!isBuiltImage(image)) return canPull(this.#engine(), image, auth);
+    if (!isBuiltImage(image)) return canPull(await this.#openRegistries(), image, auth);
     return (await this.#open()).hasShown(caller, image);
   }
 
@@ -178,6 +185,13 @@ export class NodeImages implements ImagePeers {
     if (!this.#isClosed) this.#timer.refresh();
   }
 
+  #openRegistries(): Promise<Registries> {
+    this.#registries ??= import('./registries.ts').then(
+      ({ Registries }) => new Registries(() => this.#engine(), process.env),
+    );
+    return this.#registries;
+  }
+
   #open(): Promise<ImageExchange> {
     const { node, nodes, throttle, log } = this.#options;
     const upstream = (nodeId: string) => nodes.upstream(nodeId);
@@ -186,9 +200,10 @@ export class NodeImages implements ImagePeers {
       node.active?.assignments.tasks
         .filter(({ desiredState }) => !isTerminal(desiredState))
         .map(({ spec }) => spec.container.image) ?? (hasLeft() ? [] : undefined);
-    this.#exchange ??= import('./exchange.ts').then(
-      ({ ImageExchange }) =>
+    this.#exchange ??= Promise.all([import('./exchange.ts'), this.#openRegistries()]).then(
+      ([{ ImageExchange }, registries]) =>
         new ImageExchange({
+          registries,
           folder: this.#folder,
           manifestsFolder: join(this.#options.config.dataDir, 'manifests'),
           ledgerPath: this.#ledgerPath,

@@ -11,13 +11,11 @@ import {
 import { type Manifest, ociManifestJson, unpackLayer } from '../io/saved-image.ts';
 import { WrongContent } from './blob-store.ts';
 import type { LocalImages, NeedBlob } from './local-images.ts';
-import { openRepository, type RegistryOrder, type Repository } from './registry.ts';
+import type { Registries } from './registries.ts';
+import { openRepository, type Repository } from './registry.ts';
 
 const MISMATCHES_MAX = 256;
-/** Podman takes seconds to report its settings, and meanwhile downloads bytes that a takeover discards. */
-const SETTINGS_MS = 600_000;
 
-type Settings = Pick<RegistryOrder, 'platform' | 'config' | 'proxies'>;
 type Descriptor = Manifest['config'];
 
 /**
@@ -26,50 +24,34 @@ type Descriptor = Manifest['config'];
  */
 export class RegistryDownloader {
   readonly #local: LocalImages;
+  readonly #registries: Registries;
   readonly #idleMsMax: number;
   /** These blobs have once failed their verification, which a power cut can cause. */
   readonly #mismatches = new Set<string>();
-  #settings: { readonly atMs: number; readonly value: Promise<Settings> } | undefined;
 
-  constructor(local: LocalImages, idleMsMax: number) {
+  constructor(local: LocalImages, registries: Registries, idleMsMax: number) {
     this.#local = local;
+    this.#registries = registries;
     this.#idleMsMax = idleMsMax;
   }
 
   /** See `Resumer.resume`. */
   async resume(order: ResumeOrder): Promise<void> {
     const { image, auth, signal } = order;
-    const repository = await openRepository({
-      image,
-      auth,
-      signal,
-      ...(await this.#readSettings()),
-    });
+    const repository = await openRepository(
+      await this.#registries.complete({ image, auth, signal }),
+    );
+    if (repository.digest !== (order.digest ?? repository.digest))
+      throw new Error('the tag has moved');
     const manifest = chooseManifest(repository.chain.manifests, order.layerIds());
     if (manifest === undefined) throw new Error('the engine pulls other layers');
     if (manifest.config.size > CONFIG_BYTES_MAX) throw new Error('the configuration is too large');
     signal.throwIfAborted();
-    order.onTakeover();
+    order.onTakeover(repository.digest);
     const pinned = `${imageParts(image).name}@${repository.digest}`;
     await this.#load(pinned, manifest, repository, order);
     if (!image.includes('@'))
       await this.#local.requireEngine().tag(localTagOf(pinned) ?? '', image);
-  }
-
-  #readSettings(): Promise<Settings> {
-    const atMs = performance.now();
-    if (this.#settings && atMs - this.#settings.atMs < SETTINGS_MS) return this.#settings.value;
-    const engine = this.#local.requireEngine();
-    const value = Promise.all([
-      engine.platform(),
-      engine.registryConfig(),
-      engine.proxyVariables(),
-    ]).then(([platform, config, proxies]) => ({ platform, config, proxies }));
-    this.#settings = { atMs, value };
-    value.catch(() => {
-      this.#settings = undefined;
-    });
-    return value;
   }
 
   async #load(pinned: string, manifest: Manifest, repository: Repository, order: ResumeOrder) {

@@ -10,6 +10,7 @@ export const MANIFESTS_MAX = 6;
 export const CHAIN_BYTES_MAX = 200_000;
 
 export const platformJson = z.object({ os: z.string(), architecture: z.string() });
+const blobJson = z.object({ digest: digestSchema });
 /** A document that is both an index and a manifest is refused, because engines read it differently. */
 const documentJson = z.union([
   z.object({
@@ -20,8 +21,13 @@ const documentJson = z.union([
       }),
     ),
     config: z.never().optional(),
+    layers: z.undefined().catch(undefined).optional(),
   }),
-  z.object({ config: z.object({ digest: digestSchema }), manifests: z.never().optional() }),
+  z.object({
+    config: blobJson,
+    layers: z.array(blobJson).optional().catch(undefined),
+    manifests: z.never().optional(),
+  }),
 ]);
 
 export const parseManifest = (text: string) => documentJson.safeParse(parseJson(text)).data;

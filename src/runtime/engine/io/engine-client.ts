@@ -13,7 +13,7 @@ const CALL_MS_MAX = 30_000;
 export const WORK_MS_MAX = 120_000;
 const ANSWER_BYTES_MAX = 16 << 20;
 /** Newest API version requested; an older engine announces its own. */
-const NEWEST_VERSION = '1.45';
+const NEWEST_VERSION = '1.46';
 
 /** The engine rejected a request or did not answer. */
 export class EngineError extends Error {

@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import { SingleFlight } from '../../../base/io/single-flight.ts';
 import { digestSchema, isLocalTag, localTagOf } from '../../../model/images.ts';
+import { LOOK_UP_MS_MAX } from '../../../model/registry-outcome.ts';
 import { parseProgress } from '../wire/progress.ts';
 import { EngineClient, EngineError, type EngineSocket, ignoreMissing } from './engine-client.ts';
 import { imageParts, Pull } from './pull.ts';
@@ -44,6 +44,10 @@ const registryJson = z.object({
   }),
 });
 export type RegistryConfig = z.infer<typeof registryJson>['RegistryConfig'];
+export interface RegistrySettings {
+  readonly config: RegistryConfig;
+  readonly proxies: Readonly<Record<string, string>>;
+}
 const distributionJson = z.looseObject({ Descriptor: z.looseObject({ digest: digestSchema }) });
 export type ImageDistribution = z.infer<typeof distributionJson>;
 
@@ -63,7 +67,6 @@ export interface LocalImage {
 /** Reads, saves and loads the images of an engine. All methods throw EngineError. */
 export class EngineImages {
   readonly #client: EngineClient;
-  readonly #info = new SingleFlight<z.infer<typeof registryJson>>();
 
   constructor(socket: EngineSocket) {
     this.#client = new EngineClient(socket);
@@ -74,41 +77,26 @@ export class EngineImages {
     return `${Os}/${Arch}`;
   }
 
-  async registryConfig(): Promise<RegistryConfig> {
-    return (await this.#readInfo()).RegistryConfig;
-  }
-
-  /** Concurrent callers share a request, for which podman runs the package manager several times. */
-  #readInfo(): Promise<z.infer<typeof registryJson>> {
-    return this.#info.run(() => this.#client.call(registryJson, { path: '/info' }));
-  }
-
-  /** Returns the engine's proxy settings as environment variables. Docker masks a password in them. */
-  async proxyVariables(): Promise<Readonly<Record<string, string>>> {
-    const info = await this.#readInfo();
-    return { HTTP_PROXY: info.HttpProxy, HTTPS_PROXY: info.HttpsProxy, NO_PROXY: info.NoProxy };
+  /** Returns how the engine reaches registries, with its proxies as environment variables. Docker masks their logins. */
+  async registrySettings(): Promise<RegistrySettings> {
+    const info = await this.#client.call(registryJson, { path: '/info' });
+    return {
+      config: info.RegistryConfig,
+      proxies: { HTTP_PROXY: info.HttpProxy, HTTPS_PROXY: info.HttpsProxy, NO_PROXY: info.NoProxy },
+    };
   }
 
   /** Asks an image's registry. Returns `undefined` if the engine has no route for that, like podman. */
   async distribution(
     image: string,
     auth: string | undefined,
-    msMax: number,
+    signal: AbortSignal,
   ): Promise<ImageDistribution | undefined> {
+    if (await this.#client.isPodman()) return undefined;
     const path = `/distribution/${encodeURI(image)}/json`;
     const headers = auth === undefined ? {} : { 'x-registry-auth': auth };
-    try {
-      return await this.#client.call(distributionJson, {
-        path,
-        headers,
-        msMax,
-        asksRegistry: true,
-      });
-    } catch (error) {
-      // Docker's 404 for an unknown image has the registry's reason instead of the bare status.
-      if (error instanceof EngineError && error.message === 'Not Found') return undefined;
-      throw error;
-    }
+    const call = { path, headers, signal, msMax: LOOK_UP_MS_MAX, asksRegistry: true } as const;
+    return this.#client.call(distributionJson, call);
   }
 
   /** Finds a pinned image under its own name, or under the tag of a copy. */

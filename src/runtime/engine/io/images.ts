@@ -9,12 +9,11 @@ import { packTar } from '../../../base/io/tar.ts';
 import { untilAborted } from '../../../base/io/until-aborted.ts';
 import { type Logger, silentLogger } from '../../../base/logger.ts';
 import { BUILT_HOST, localTagOf } from '../../../model/images.ts';
-import { writeReason } from '../../../model/task-reasons.ts';
 import type { RuntimeTask } from '../../core/runtime.ts';
 import { type PauseArchitecture, pauseProgram } from '../wire/pause-image.ts';
-import { Download, DownloadInterrupted, type Resumer } from './download.ts';
+import { Download, DownloadInterrupted, RegistryUnreachable, type Resumer } from './download.ts';
 import { type EngineClient, EngineError, ignoreMissing } from './engine-client.ts';
-import { TransientPullError } from './pull.ts';
+import type { RegistryProbe } from './pull-verdict.ts';
 
 /** The tag is the version of the program in the image. */
 export const SANDBOX_IMAGE = 'shoal/sandbox:1';
@@ -51,8 +50,8 @@ export interface ImageOrder {
   onProgress(progress: string): void;
   /** It is absent if no registry has the image, or the registry has failed for good. */
   readonly pull?: PullAttempt | undefined;
-  /** The registry has just been tried, so other nodes come first. */
-  readonly isPullInterrupted?: boolean;
+  /** Set if the registry has just been tried, so that other nodes come first. */
+  readonly interruption?: DownloadInterrupted | undefined;
 }
 
 /** Pulls an image. If it throws `DownloadInterrupted`, the next call waits for the backoff and resumes. */
@@ -61,7 +60,11 @@ export type PullAttempt = (
   onProgress: (progress: string) => void,
 ) => Promise<void>;
 
-const idJson = z.object({ Id: z.string().default('') });
+const imageJson = z.object({
+  Id: z.string().default(''),
+  RepoDigests: z.array(z.string()).nullish(),
+});
+type PresentImage = z.infer<typeof imageJson>;
 
 /** A pull has added this image to the engine. */
 export interface NewImage {
@@ -76,6 +79,7 @@ export interface ImagePeers {
   /** The nodes of this site ask each other before they ask a registry. */
   readonly sharesPulls: boolean;
   readonly resumer?: Resumer;
+  readonly registry?: RegistryProbe;
   /** Resolves when the engine has the image, under its own name or that of `localTagOf`. */
   obtain(order: ImageOrder): Promise<void>;
   /** The engine has pulled a pinned image with these credentials. No task waits for what follows. */
@@ -134,8 +138,8 @@ export class Images {
    * Pulls the image, unless it is present and referenced by digest or local images are preferred. A present image is used
    * if the pull fails, or would delay a restart; that pull goes on for later tasks.
    *
-   * A pinned image that is missing may come from another node. Once bytes of a missing image have arrived, only a definite
-   * error ends the wait.
+   * A pinned image that is missing may come from another node. The wait for a missing image ends only with a definite
+   * error, or if nothing shows that a registry has it: see `judgeFailure`.
    *
    * @param onPull Called before the wait for a registry or a node, and with each report of progress.
    * @returns The name by which the engine knows the image.
@@ -149,8 +153,8 @@ export class Images {
     const { image } = task.container;
     const { prefersLocalImages, imagePeers: peers, imageSource } = this.#options;
     const tag = localTagOf(image);
-    const presentId = await this.#findId(image, signal);
-    const isPresent = presentId !== undefined;
+    const present = await this.#find(image, signal);
+    const isPresent = present !== undefined;
     const hasRegistry = !image.startsWith(`${BUILT_HOST}/`);
     if (isPresent && (prefersLocalImages || image.includes('@') || !hasRegistry)) return image;
     if (!hasRegistry && tag !== image)
@@ -168,7 +172,7 @@ export class Images {
     }
     const onProgress = (progress: string) => onPull?.(progress);
     if (tag === undefined || peers === undefined) {
-      await this.#pullAlone(task, presentId, signal, onProgress);
+      await this.#pullAlone(task, present, signal, onProgress);
       return image;
     }
     await this.#obtainPinned(task, peers, tag, signal, onProgress);
@@ -190,16 +194,17 @@ export class Images {
       peers.afterPull(image, task.registryAuth);
     };
     const pull = tag === image ? undefined : pullPinned;
-    let [failure, isPullInterrupted] = ['', false];
+    let failure = '';
+    let interruption: DownloadInterrupted | undefined;
     try {
       if (pull && !peers.sharesPulls) return await pull(signal, onProgress);
     } catch (error) {
       if (!(error instanceof EngineError) || error.isUnavailable) throw error;
-      if (error instanceof DownloadInterrupted) isPullInterrupted = true;
+      if (error instanceof DownloadInterrupted) interruption = error;
       else failure = `${error.message}; `;
     }
     try {
-      const order = { image, signal, onProgress, isPullInterrupted };
+      const order = { image, signal, onProgress, interruption };
       await peers.obtain({ ...order, pull: failure ? undefined : pull });
     } catch (error) {
       signal.throwIfAborted();
@@ -212,23 +217,26 @@ export class Images {
   /** Gets an image that only its registry can supply. A present image is the fallback. */
   async #pullAlone(
     task: RuntimeTask,
-    presentId: string | undefined,
+    present: PresentImage | undefined,
     signal: AbortSignal,
     onProgress: (progress: string) => void,
   ): Promise<void> {
     const { image } = task.container;
-    const attempt = this.#createAttempts(task, presentId);
+    const attempt = this.#createAttempts(task, present);
     for (let receivedAtMs = Number.NEGATIVE_INFINITY; ;)
       try {
         return await attempt(signal, onProgress);
       } catch (error) {
         signal.throwIfAborted();
         const isInterrupted = error instanceof DownloadInterrupted;
-        if (presentId === undefined) {
+        if (present === undefined) {
           if (isInterrupted) continue;
           throw this.#explainFailure(image, error);
         }
         if (isInterrupted && task.restart === undefined) {
+          const { hasTagMoved, fault } = error.history;
+          // The local image is known to be outdated, and the registry has only put the pull off.
+          if (hasTagMoved && fault?.isResponse) continue;
           receivedAtMs = Math.max(receivedAtMs, error.receivedAtMs);
           if (performance.now() - receivedAtMs < this.#limits.stallMs) continue;
         }
@@ -238,7 +246,7 @@ export class Images {
   }
 
   /** Returns a function that waits for one download with each call, and remembers how the previous ones ended. */
-  #createAttempts(task: RuntimeTask, presentId: string | undefined): PullAttempt {
+  #createAttempts(task: RuntimeTask, present: PresentImage | undefined): PullAttempt {
     let interruption: DownloadInterrupted | undefined;
     let fruitless = 0;
     return async (signal, onProgress) => {
@@ -251,22 +259,22 @@ export class Images {
         await delay(ms, undefined, { signal });
       }
       signal.throwIfAborted();
-      const download = this.#join(task, presentId, interruption);
+      const download = this.#join(task, present, interruption);
       download.hold(signal);
       using waited = new ScopedAbortController();
       using _watch = defer(download.watch(onProgress));
       const ending = abortWith(waited, signal);
-      const restart = presentId === undefined ? undefined : task.restart;
+      const restart = present === undefined ? undefined : task.restart;
       try {
         const limits = restart ? [giveUp(download, restart, ending)] : [];
         await Promise.race([untilAborted(download.done, ending), ...limits]);
       } catch (error) {
         if (!(error instanceof DownloadInterrupted)) throw error;
         const hasAdvanced = Number.isFinite(error.receivedAtMs);
-        if (hasAdvanced || interruption === undefined) {
+        if (hasAdvanced || error.progress !== interruption?.progress) {
           const detail = { task: task.id, image: task.container.image, reason: error.message };
           this.#log.info(detail, 'image download interrupted');
-          onProgress(writeReason('imageInterrupted'));
+          onProgress(error.progress);
         }
         fruitless = hasAdvanced ? 0 : fruitless + 1;
         interruption = error;
@@ -278,7 +286,7 @@ export class Images {
   #explainFailure(image: string, error: unknown): unknown {
     const { imageSource } = this.#options;
     // A lab's nodes usually have no route to a registry, so the details of that failure would only distract.
-    if (imageSource === undefined || !(error instanceof TransientPullError)) return error;
+    if (imageSource === undefined || !(error instanceof RegistryUnreachable)) return error;
     this.#log.info({ image, reason: error.message }, 'the registry is unreachable');
     return new EngineError(error.status, imageSource.explainMissing(image));
   }
@@ -308,29 +316,29 @@ export class Images {
   }
 
   async #has(image: string, signal: AbortSignal): Promise<boolean> {
-    return (await this.#findId(image, signal)) !== undefined;
+    return (await this.#find(image, signal)) !== undefined;
   }
 
-  async #findId(image: string, signal?: AbortSignal): Promise<string | undefined> {
+  #find(image: string, signal?: AbortSignal): Promise<PresentImage | undefined> {
     const path = `/images/${encodeURI(image)}/json`;
     const call = { path, ...(signal && { signal }) };
-    return (await this.#client.call(idJson, call).catch(ignoreMissing))?.Id;
+    return this.#client.call(imageJson, call).catch(ignoreMissing);
   }
 
   async #reportPull(image: string, previousId: string | undefined): Promise<void> {
     const { imagePeers: peers } = this.#options;
     if (peers?.onNewImage === undefined) return;
-    const id = await this.#findId(image);
+    const id = (await this.#find(image))?.Id;
     if (id && id !== previousId) peers.onNewImage({ image, id, previousId });
   }
 
   /** Tasks of another revision do not share the download of a tag, which may have moved since it began. */
   #join(
     { container: { image }, registryAuth: auth, revision }: RuntimeTask,
-    presentId: string | undefined,
+    present: PresentImage | undefined,
     interruption: DownloadInterrupted | undefined,
   ): Download {
-    const isPresent = presentId !== undefined;
+    const isPresent = present !== undefined;
     const key = JSON.stringify([image, auth, image.includes('@') || revision, isPresent]);
     const running = this.#downloads.get(key);
     if (running?.isCancelled === false) return running;
@@ -340,10 +348,22 @@ export class Images {
       : { answerMsMax: RESPONSE_MS_MAX, stallMsMax: missingMs };
     const others = () => [...this.#downloads.values()];
     const download = new Download(
-      { image, auth, ...limits, reportMs, lingerMs, wasInterrupted: interruption !== undefined },
+      {
+        ...limits,
+        image,
+        auth,
+        reportMs,
+        lingerMs,
+        history: interruption?.history,
+        presentDigests:
+          present && (present.RepoDigests ?? []).map((one) => one.split('@')[1] ?? ''),
+        // A lab's nodes usually have no route to a registry.
+        isExpected: image.includes('@') && this.#options.imageSource === undefined,
+      },
       {
         client: this.#client,
         resumer: this.#options.imagePeers?.resumer,
+        registry: this.#options.imagePeers?.registry,
         log: this.#log,
         // Docker lets a second pull share the layers of a running one, which a takeover would discard.
         isEnginePulling: others().some((one) => one.image === image && one.isInEngine),
@@ -358,7 +378,7 @@ export class Images {
     };
     download.done.then(forget, forget);
     // The waiting tasks report a failed download.
-    download.done.then(() => this.#reportPull(image, presentId)).catch(() => {});
+    download.done.then(() => this.#reportPull(image, present?.Id)).catch(() => {});
     return download;
   }
 }

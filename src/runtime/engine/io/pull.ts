@@ -1,7 +1,6 @@
 import type { IncomingMessage } from 'node:http';
 import { abortWith } from '../../../base/io/abort-with.ts';
 import { parseProgress } from '../wire/progress.ts';
-import { isTransientFailure } from '../wire/pull-failure.ts';
 import { LineReader } from '../wire/raw-stream.ts';
 import { type EngineClient, EngineError, engineUnreachable } from './engine-client.ts';
 
@@ -24,10 +23,10 @@ export interface PullWatcher {
   onProgress?(progress: PullProgress): void;
 }
 
-/** A pull has failed because the link or the registry was unavailable. */
+/** A transfer has broken off, or has stalled. */
 export class TransientPullError extends EngineError {
-  constructor(message: string, status = 0) {
-    super(status, message);
+  constructor(message: string) {
+    super(0, message);
   }
 }
 
@@ -81,13 +80,12 @@ export class Pull {
     ).catch((error) => {
       signal.throwIfAborted();
       if (!(error instanceof EngineError)) throw engineUnreachable(error);
-      if (error.isUnavailable) throw error;
       // Without a status, the engine has waited for the registry for longer than `answerMsMax`.
-      throw error.status === 0
+      throw error.status === 0 && !error.isUnavailable
         ? new TransientPullError(error.message)
-        : toPullError(error.message, error.status);
+        : error;
     });
-    if (failure !== undefined) throw toPullError(failure, 0);
+    if (failure !== undefined) throw new EngineError(0, failure);
   }
 
   #onProgress(progress: PullProgress): void {
@@ -100,11 +98,6 @@ export class Pull {
     this.#watcher.onProgress?.(progress);
   }
 }
-
-const toPullError = (message: string, status: number) =>
-  isTransientFailure(message)
-    ? new TransientPullError(message, status)
-    : new EngineError(status, message);
 
 export interface PullProgress {
   /** For a layer, the first 12 digits of its digest in the registry. */

@@ -10,6 +10,7 @@ import { Throttle } from '../../../../src/base/io/throttle.ts';
 import { silentLogger } from '../../../../src/base/logger.ts';
 import { ImageExchange } from '../../../../src/features/images/node/exchange.ts';
 import { imageRoutes } from '../../../../src/features/images/node/node-images.ts';
+import { Registries } from '../../../../src/features/images/node/registries.ts';
 import type { ManagerState } from '../../../../src/features/images/node/swarm.ts';
 import { BYTES_HEADER, PEER_PATHS, TIMES } from '../../../../src/features/images/wire/protocol.ts';
 import { formatBuiltImage, type MissingBlobs, UPLOAD_PATHS } from '../../../../src/model/images.ts';
@@ -230,6 +231,7 @@ export class Bed {
     await once(engine.server.listen(engineSocket), 'listening');
     const images = new EngineImages(engineSocket);
     const disk = { freeBytes: 2 ** 40 };
+    const findEngine = () => (hasEngine ? images : undefined);
     const exchange = new ImageExchange({
       folder,
       manifestsFolder: `${folder}.manifests`,
@@ -242,7 +244,8 @@ export class Bed {
         totalInodes: 0,
         freeInodes: 0,
       }),
-      engine: () => (hasEngine ? images : undefined),
+      engine: findEngine,
+      registries: new Registries(findEngine, {}),
       swarm: {
         self: () => id,
         peers: () =>

@@ -55,8 +55,8 @@ t.test(
         registry.reads,
         (await bed.ask('w1', 'm1', PEER_PATHS.manifests, { image, platform })).status,
       ],
-      [4, 200],
-      'the next pull repairs it',
+      [2, 200],
+      'the next pull repairs it, from memory',
     );
   },
 );
@@ -69,7 +69,7 @@ t.test('three nodes try a failing registry, and a lost node passes its turn on',
   t.equal(failing.registry.reads, 3);
 
   const { bed, image, pull, manifestsOf } = await open(t, nodes);
-  // Only the lost turn is short, because the same time limits the read of the registry.
+  // Only the lost turn is short.
   const { times } = bed.node('m1');
   times.answerMs = 1500;
   bed.state.assign('w1', image);

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
 import { Prng } from '../../../../src/base/prng.ts';
+import { RegistryMemory } from '../../../../src/features/images/core/registry-memory.ts';
 import {
   fetchChain,
   listEndpoints,
@@ -40,6 +41,7 @@ const read = (host: string, more: Partial<RegistryOrder> = {}, root = INDEX) =>
     platform: 'linux/amd64',
     auth: encodeLogin(LOGIN),
     signal: new AbortController().signal,
+    memory: new RegistryMemory(),
     certsFolders: [],
     config: { InsecureRegistryCIDRs: ['::1/128', '127.0.0.0/8'] },
     ...more,

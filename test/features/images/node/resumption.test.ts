@@ -53,8 +53,9 @@ async function openRegistry(t: Test) {
   };
   const host = await listen(t, serve);
   const seen = { takeovers: 0, count: {} };
-  const resume = (name = `${host}/app:1`, layer: Buffer = packed) =>
+  const resume = (name = `${host}/app:1`, layer: Buffer = packed, digest?: string) =>
     node.exchange.downloader.resume({
+      digest,
       image: name,
       auth: undefined,
       signal: new AbortController().signal,
@@ -105,6 +106,7 @@ t.test('a wrong layer is fetched once more, and never reaches the engine', async
 t.test('the engine keeps a pull that the agent cannot repeat exactly', async (t) => {
   const other = await openRegistry(t);
   await t.rejects(other.resume(undefined, randomBytes(1)), { message: /other layers/ });
+  await t.rejects(other.resume(undefined, packed, digestOf('old')), { message: /has moved/ });
   const { node, host, seen, resume } = await openRegistry(t);
   const IndexConfigs = { [host]: { Secure: false, Mirrors: ['mirror.test'] } };
   node.engine.info = { RegistryConfig: { IndexConfigs } };
