@@ -49,6 +49,8 @@ export const TOOLS = {
     conda: ['runc==1.4.1'],
     unstable: ['docker.io', 'docker-cli', 'containerd', 'tini-static'],
   },
+  // Debian 12's pebble has neither renewal information nor profiles.
+  'pebble-current': { conda: [], unstable: ['pebble'] },
   avahi: {
     conda: [],
     unpacked: 'avahi-daemon libavahi-common3 libavahi-core7 libdaemon0 libdbus-1-3 libexpat1'.split(

@@ -6,6 +6,7 @@ import { FIXED_VIPS } from './fixed-vips.ts';
 import { ADDRESS_MODES, FLOATING_ADDRESSES } from './floating-addresses.ts';
 import {
   ACME_DIRECTORY,
+  ACME_PROFILE,
   BINDING_SECRET,
   DNS_SERVER,
   EMAIL_ADDRESS,
@@ -366,6 +367,11 @@ export const LABELS = {
     ...ACME,
     syntax: EMAIL_ADDRESS,
     help: 'contact email of the ACME account',
+  },
+  'shoal.acme.profile': {
+    ...ACME,
+    syntax: ACME_PROFILE,
+    help: "the issuer's profile for new certificates, which decides their lifetime",
   },
   'shoal.acme.eab': {
     ...ACME,

@@ -139,11 +139,11 @@ t.test('host names have their state and certificate, the worst first', async (t)
     { ...route, host: 'd.example', service: 'service1', scheme: 'http' },
   ] as const;
   t.strictSame(show({ ...base, routes, problems: [makeProblem()] }).slice(-5), [
-    'HOST NAME      SERVICE   STATE            CERTIFICATE',
-    'c.example      service2  not served       expired',
-    'd.example      service1  with problems    none',
-    'b.example/api  service2  plain HTTP only  none yet',
-    'a.example      service2  served           valid for 89 days',
+    'HOST NAME      SERVICE   STATE           CERTIFICATE',
+    'c.example      service2  not served      expired',
+    'd.example      service1  with problems   none',
+    'b.example/api  service2  not served yet  none yet',
+    'a.example      service2  served          valid for 89 days',
   ]);
 });
 

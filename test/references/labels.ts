@@ -55,6 +55,7 @@ const ABSENT: Partial<Record<(typeof LABEL_NAMES)[number], string>> = {
   'shoal.http.image': '`caddy:2.11`; `host` if no node has an engine',
   'shoal.acme.directory':
     "the agent's variable `SHOAL_ACME_DIRECTORY`, or else `letsencrypt`; `none` in a lab",
+  'shoal.acme.profile': "the issuer's default",
   'shoal.acme.root': 'the roots of Node.js',
   'shoal.acme.resolver': "the leader's DNS server",
   'shoal.accept': 'everything',

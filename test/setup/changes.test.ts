@@ -51,6 +51,10 @@ const swarmOf = (versions: readonly string[], ...services: ServiceSpec[]) => ({
 /** For each test on services: those that it must name, and similar ones that it must not. */
 const CASES: { readonly [Name in ChangeName]?: readonly [ServiceSpec[], ServiceSpec[]] } = {
   host_port_is_not_local: [[withPort('host')], [withPort('ingress')]],
+  no_plaintext_fallback: [
+    [specOf(SITE)],
+    [specOf({}), specOf({ ...SITE, 'shoal.http.certificate': 'none' })],
+  ],
   htpasswd_utf8: [[specOf({ 'shoal.http.auth': 'users' })], [specOf(SITE)]],
   data_is_pinned: [
     [specOf({}, {}, DATA), specOf({}, THREE, BIND)],

@@ -4,6 +4,7 @@ import { Prng } from '../../src/base/prng.ts';
 import type { CommandBody } from '../../src/control/store/core/command.ts';
 import { apply } from '../../src/control/store/core/decide.ts';
 import { ONLY_ROW, State } from '../../src/control/store/core/state.ts';
+import type { IssuedCertificate } from '../../src/control/wire/certificate-model.ts';
 import { replaceKey } from '../../src/features/https/acme/core/accounts.ts';
 import type { NameCheckResult } from '../../src/features/https/acme/core/check.ts';
 import type { AcmeView } from '../../src/features/https/acme/core/plan.ts';
@@ -68,6 +69,13 @@ export class CertificateWorld {
   /** The issuer answers a new order with this error. */
   refusal: Error | undefined;
   isStalled = false;
+  profile: string | undefined;
+  /** Gives the issuer renewal information. It may throw. */
+  advise:
+    | ((issued: IssuedCertificate) => Awaited<ReturnType<Issuer['readRenewalInfo']>>)
+    | undefined;
+  /** The times of the requests for renewal information. */
+  readonly queriesMs: number[] = [];
   /** The issuers have validated a name for the accounts with these URLs, and have not deactivated them. */
   readonly validated = new Set<string>();
   deaths = 0;
@@ -97,8 +105,8 @@ export class CertificateWorld {
 
   view(): AcmeView {
     return {
-      settings: { ...SETTINGS, directory: this.directory },
-      settingsId: this.directory,
+      settings: { ...SETTINGS, directory: this.directory, profile: this.profile },
+      settingsId: this.directory + (this.profile ?? ''),
       names: this.names,
       account: this.state.row('acme', ONLY_ROW),
       rows: new Map([...this.state.rows('certificate')].map((row) => [row.name, row])),
@@ -240,6 +248,13 @@ export class CertificateWorld {
     return {
       connect: (onTime) => serve(undefined, () => onTime(this.nowMs - (this.nowMs % 1_000))),
       register: (keyPem) => serve('', () => `${directory}${keyPem}`),
+      listProfiles: () => ['short'],
+      readRenewalInfo: async (issued) =>
+        this.advise &&
+        serve(undefined, () => {
+          this.queriesMs.push(this.nowMs);
+          return this.advise?.(issued);
+        }),
       updateContact: () => serve('', () => {}),
       deactivate: ({ keyPem, url }) =>
         serve('', () => {

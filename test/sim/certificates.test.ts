@@ -182,6 +182,127 @@ t.test('260 names stay within the limit of the account', async (t) => {
   t.strictSame([world.count('order'), world.count('certificate')], [260, 260]);
 });
 
+t.test('a certificate is renewed at two thirds of its life, and a short one at half', async (t) => {
+  for (const [days, renewalDays] of [
+    [90, 60],
+    [12, 8],
+    [9, 4.5],
+  ] as const) {
+    const world = new CertificateWorld(1);
+    world.lifetimeMs = days * DAY;
+    await world.run(MINUTE);
+    const { notBeforeMs = 0, renewAtMs = 0 } = world.status() ?? {};
+    t.equal(renewAtMs - notBeforeMs, renewalDays * DAY);
+  }
+});
+
+const windowFrom = (startMs: number) => ({ suggestedWindow: { startMs, endMs: startMs + HOUR } });
+
+/** Short runs keep the leader from oversleeping. */
+async function runHours(world: CertificateWorld, hours: number): Promise<void> {
+  for (let hour = 0; hour < hours; hour++) await world.run(HOUR);
+}
+
+t.test('a revoked certificate is replaced within hours, whatever fails', async (t) => {
+  for (const seed of seeds(12)) {
+    const world = new CertificateWorld(seed);
+    let revokedAtMs = 0;
+    world.advise = ({ notBeforeMs }) =>
+      windowFrom(notBeforeMs < revokedAtMs ? revokedAtMs - DAY : notBeforeMs + 59 * DAY);
+    world.conditions = { death: 0.05, loss: 0.05, overload: 0, skewMs: 30 * DAY };
+    await world.run(3 * DAY);
+    t.equal(world.count('certificate'), 1);
+    revokedAtMs = world.nowMs;
+    await runHours(world, 12);
+    t.ok((world.status()?.notBeforeMs ?? 0) > revokedAtMs, `seed ${seed}`);
+    await world.run(3 * DAY);
+    t.strictSame([world.count('certificate'), world.violations], [2, []]);
+  }
+});
+
+t.test('renewal information is polled as the issuer says, within limits', async (t) => {
+  for (const [retryAfterMs, perDay] of [
+    [undefined, 4],
+    [2 * HOUR, 12],
+    [7 * DAY, 2],
+  ] as const) {
+    const world = new CertificateWorld(1);
+    world.advise = ({ notBeforeMs }) => ({ ...windowFrom(notBeforeMs + 50 * DAY), retryAfterMs });
+    await world.run(MINUTE);
+    const { writes } = world;
+    await runHours(world, 23);
+    t.strictSame([world.queriesMs.length, world.writes], [perDay, writes]);
+  }
+});
+
+t.test('a failed query changes nothing, and a late window does not delay', async (t) => {
+  const world = new CertificateWorld(1);
+  const renewalDay = () => {
+    const { notBeforeMs = 0, renewAtMs = 0 } = world.status() ?? {};
+    return Math.floor((renewAtMs - notBeforeMs) / DAY);
+  };
+  world.advise = ({ notBeforeMs }) => windowFrom(notBeforeMs + 50 * DAY);
+  await world.run(MINUTE);
+  for (const status of [404, 500, 503]) {
+    world.advise = () => {
+      throw acmeError('no', { status, retryAfterMs: 20 * HOUR });
+    };
+    const before = world.queriesMs.length;
+    await runHours(world, 20);
+    t.equal(world.queriesMs.length - before, 1, 'Retry-After holds');
+    t.strictSame([renewalDay(), world.status()?.isDue], [50, false]);
+  }
+  world.advise = ({ notBeforeMs }) => windowFrom(notBeforeMs + 89 * DAY);
+  await runHours(world, 20);
+  t.strictSame([renewalDay(), world.count('order')], [60, 1]);
+});
+
+t.test('an issuer that calls every certificate overdue causes no flood', async (t) => {
+  const world = new CertificateWorld(1);
+  world.advise = () => windowFrom(0);
+  await runHours(world, 5);
+  t.equal(world.count('order'), 2);
+  await world.run(6 * DAY);
+  t.strictSame([world.isServed('a.test'), world.violations], [true, []]);
+});
+
+t.test('another profile replaces the certificate, unless the issuer lacks it', async (t) => {
+  const world = new CertificateWorld(1);
+  for (const [profile, orders] of [
+    [undefined, 1],
+    ['typo', 1],
+    ['short', 2],
+    [undefined, 3],
+  ] as const) {
+    world.profile = profile;
+    await world.run(MINUTE);
+    t.strictSame([world.count('order'), world.status()?.isDue], [orders, profile === 'typo']);
+  }
+});
+
+t.test("Let's Encrypt is not asked for a name that is not public", async (t) => {
+  const world = new CertificateWorld(1);
+  const refused = ['wiki', 'wiki.lan', 'a.localhost', 'nas.home.arpa', 'a.b.internal'];
+  const accepted = ['lan.example.org', 'test.homes'];
+  world.names = [...refused, ...accepted];
+  world.directory = 'https://acme-v02.api.letsencrypt.org/directory';
+  await world.run(HOUR);
+  t.strictSame(
+    world.names.filter((name) => world.status(name)?.failure?.isFinal),
+    refused,
+  );
+  t.strictSame(
+    world.names.filter((name) => world.count('order', name) > 0),
+    accepted,
+  );
+  world.directory = PRODUCTION;
+  await world.run(HOUR);
+  t.ok(
+    world.names.every((name) => world.isServed(name)),
+    'a private issuer may certify them',
+  );
+});
+
 t.test('certificates of one day are renewed without a gap', async (t) => {
   const world = new CertificateWorld(1);
   world.lifetimeMs = DAY;
@@ -189,7 +310,7 @@ t.test('certificates of one day are renewed without a gap', async (t) => {
     await world.run(4 * HOUR);
     if (!world.isServed('a.test')) t.fail(`no certificate in hour ${hour}`);
   }
-  t.ok(world.count('certificate') <= 23);
+  t.ok(world.count('certificate') <= 31);
 });
 
 t.test(

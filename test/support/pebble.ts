@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { Netns } from '../e2e/support/netns.ts';
 import { must, type Running, start, type Teardown } from '../e2e/support/process.ts';
 import { makeTempDir } from './cleanup/index.ts';
+import { TOOLS_CACHE } from './tools.ts';
 import { until } from './until.ts';
 
 export interface PebbleOptions {
@@ -23,7 +24,12 @@ export interface PebbleOptions {
   readonly blockedNames?: readonly string[];
   /** Each validation takes a random time below this, and otherwise none. */
   readonly validationSeconds?: number;
+  /** Runs the pebble in `CURRENT_PEBBLE`, with these profiles and their lifetimes in seconds. */
+  readonly profiles?: Readonly<Record<string, number>>;
 }
+
+/** The directory of a release that has renewal information and profiles. */
+export const CURRENT_PEBBLE = join(TOOLS_CACHE, 'pebble-current/bin');
 
 const PORTS = { acme: 14_000, management: 15_000, dns: 8053, dnsManagement: 8055 } as const;
 const START_MS = 30_000;
@@ -119,6 +125,8 @@ export class Pebble {
 
   async #start(t: Teardown): Promise<void> {
     const { address, httpPort = 80, lifetimeSeconds, bindings, validationSeconds } = this.#options;
+    const { profiles } = this.#options;
+    const program = (name: string) => (profiles ? join(CURRENT_PEBBLE, name) : name);
     await must([
       ...['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256'],
       ...['-nodes', '-days', '2', '-subj', '/CN=pebble', '-addext', `subjectAltName=IP:${address}`],
@@ -135,18 +143,34 @@ export class Pebble {
       externalAccountBindingRequired: bindings !== undefined,
       externalAccountMACKeys: bindings,
       domainBlocklist: this.#options.blockedNames,
+      profiles:
+        profiles &&
+        Object.fromEntries(
+          Object.entries(profiles).map(([name, validityPeriod]) => [
+            name,
+            { description: name, validityPeriod },
+          ]),
+        ),
     };
     writeFileSync(this.#file('config.json'), JSON.stringify({ pebble }));
     const dns = [
-      ...['pebble-challtestsrv', '-defaultIPv4=', '-defaultIPv6=', '-http01=', '-https01='],
-      ...['-tlsalpn01=', '-dns01', this.#at('dns'), '-management', this.#at('dnsManagement')],
+      ...[
+        program('pebble-challtestsrv'),
+        '-defaultIPv4=',
+        '-defaultIPv6=',
+        '-http01=',
+        '-https01=',
+      ],
+      ...['-tlsalpn01=', '-management', this.#at('dnsManagement')],
+      ...(profiles ? ['-doh=', '-dnsserver'] : ['-dns01']),
+      this.#at('dns'),
     ];
     start(t, this.#argv(dns));
     const env = validationSeconds
       ? { PEBBLE_VA_SLEEPTIME: `${validationSeconds}` }
       : { PEBBLE_VA_NOSLEEP: '1' };
     const flags = ['-strict', '-config', this.#file('config.json'), '-dnsserver', this.#at('dns')];
-    this.#issuer = start(t, this.#argv(['pebble', ...flags]), { env });
+    this.#issuer = start(t, this.#argv([program('pebble'), ...flags]), { env });
     await until('pebble listens', START_MS, () => this.output().includes('Listening on'));
     const root = ['--cacert', this.#file('server.pem'), '-o', this.rootFile];
     await this.#curl(...root, `https://${this.#at('management')}/roots/0`);

@@ -12,6 +12,6 @@ export { CaServer, type CaServerBackend } from './io/ca-service.ts';
 export * from './io/identity.ts';
 export { PeerAuthorizer, showsNewRoot } from './io/peer-authorizer.ts';
 export { listUnrotated, refuseExternalCas, startRotation } from './io/rotation.ts';
-export { createSigningRequest } from './io/x509.ts';
+export { createSigningRequest, readAuthorityKeyId } from './io/x509.ts';
 export { parseCaReply } from './wire/ca-messages.ts';
 export { type CaState, parseCaState } from './wire/ca-state.ts';

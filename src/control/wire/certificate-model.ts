@@ -56,6 +56,15 @@ export interface IssuedCertificate {
   readonly obtainedAtMs: number;
   /** The certificate fulfils this many of the row's `requests`. */
   readonly requests: number;
+  readonly profile?: string;
+  /** The issuer's latest advice. */
+  readonly renewalWindow?: RenewalWindow;
+}
+
+/** The issuer asks for a renewal between these times (RFC 9773 §4.2). They are in the past after a revocation. */
+export interface RenewalWindow {
+  readonly startMs: number;
+  readonly endMs: number;
 }
 
 /** Nothing is validated or issued until the order is stored. */
@@ -65,6 +74,7 @@ export interface OpenOrder {
   readonly keyPem: string;
   readonly url: string;
   readonly placedAtMs: number;
+  readonly profile?: string;
 }
 
 /** An order as the rate limits count it. It is stored before the request that it counts. */

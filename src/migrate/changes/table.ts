@@ -77,11 +77,27 @@ export const CHANGES = {
       'Make it listen on `0.0.0.0` or `::`, with a password: other machines no longer reach it as local clients. Where their address cannot be kept, [allow the one that replaces it](docs/reference/balancing.md#which-address-a-task-sees). `shoal service update --force` ends the connections that are still open.',
     find: services(hasHostPort),
   },
+  no_plaintext_fallback: {
+    release: '0.10.0',
+    ifYou: 'serve a hostname that has no certificate, as on a LAN or without an issuer',
+    remedy:
+      'Set `shoal.http.certificate=none` **before the upgrade**. Such a name now returns 503 instead of plain HTTP. `shoal https routes` shows these names with `http://`.',
+    find: services(
+      (spec) => hasHostName(spec) && readLabel('shoal.http.certificate', spec.labels) === 'auto',
+    ),
+  },
   proxy_is_obeyed: {
     release: '0.10.0',
-    ifYou: 'set `HTTPS_PROXY` or `HTTP_PROXY` for the agent, `node add` or `node upgrade`',
+    ifYou:
+      'set `HTTPS_PROXY` or `HTTP_PROXY` for the agent, `node add`, `node upgrade`, or a CLI that connects by `tcp://` with TLS',
     remedy:
-      'List the servers that must be reached directly in `NO_PROXY`, **also alert receivers, issuers and S3 servers on your LAN**. The proxy is no longer bypassed when a direct connection works. Remove `SHOAL_FORCE_PROXY`. An `https://` proxy gets no server name, so it needs its own address or port.',
+      'List the servers that must be reached directly in `NO_PROXY`, **also alert receivers, issuers, S3 servers and managers on your LAN**. The proxy is no longer bypassed when a direct connection works. Remove `SHOAL_FORCE_PROXY`. An `https://` proxy gets no server name, so it needs its own address or port.',
+  },
+  api_1_57: {
+    release: '0.10.0',
+    ifYou: 'have a client that negotiates its API version, and needs fields that API 1.52 removed',
+    remedy:
+      'Set `DOCKER_API_VERSION=1.51`. With Docker 29, or without an engine, clients now negotiate up to API 1.57.',
   },
   htpasswd_utf8: {
     release: '0.10.0',

@@ -10,6 +10,16 @@ const DIRECTORIES = new Map([
 ]);
 const DIRECTORY_CHARS_MAX = 256;
 
+/** No public issuer certifies names below these domains (RFC 6761, RFC 6762, RFC 8375), or their usual private stand-ins. */
+const PRIVATE_NAME =
+  /(?:^[^.]*|\.(?:localhost|local|localdomain|internal|test|example|invalid|arpa|lan|home|corp|\d{1,3}))$/;
+
+/** Returns whether the issuer is Let's Encrypt, and is certain to refuse the name. */
+export const isRefusedByIssuer = (name: string, directory: string): boolean =>
+  directory !== 'none' &&
+  DIRECTORIES.values().some((one) => one === directory) &&
+  PRIVATE_NAME.test(name);
+
 /** Returns the canonical form of an HTTPS URL that has no credentials. */
 export function parseHttpsUrl(text: string): string | undefined {
   if (!/^https:\/\/[\x21-\x7e]+$/i.test(text) || !URL.canParse(text)) return undefined;
@@ -41,6 +51,11 @@ export const ROOT_CERTIFICATES: Syntax<string> = {
 export const EMAIL_ADDRESS: Syntax<string> = {
   wanted: 'one email address, such as ops@example.org',
   parse: (text) => /^(?:mailto:)?([\w.+'=-]{1,64}@[a-z\d.-]{1,253})$/i.exec(text)?.[1],
+};
+
+export const ACME_PROFILE: Syntax<string> = {
+  wanted: "the name of one of the issuer's profiles, such as shortlived",
+  parse: (text) => (/^[\w.-]{1,64}$/.test(text) ? text : undefined),
 };
 
 export const BINDING_SECRET: Syntax<string> = {

@@ -76,10 +76,10 @@ t.test(
 );
 
 t.test(
-  'a swarm without an issuer has a warning, and a missing proxy is no problem of each name',
+  'a swarm without an issuer has a failure, and a missing proxy is no problem of each name',
   async (t) => {
     const none = { ...NEW, issuer: 'none', ...failed('the swarm has no issuer', true) };
-    t.match(find([none]), [{ severity: 'warning', remedy: /shoal.acme.directory/ }]);
+    t.match(find([none]), [{ severity: 'failure', remedy: /shoal.acme.directory/ }]);
     const unreached = { verdict: 'no-proxy', detail: '', sinceMs: ago(400) } as const;
     t.strictSame(find([{ ...NEW, unreached }]), []);
   },

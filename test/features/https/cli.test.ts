@@ -20,6 +20,6 @@ t.test('a wait for many names shows its progress, and the name with a fault', as
   const waiting = [route('c.test', 'uncertified'), route('d.test', 'uncertified', 'no record')];
   t.equal(
     describeOpenRoutes([served, changing, ...waiting]),
-    'http://d.test: served without a certificate so far: no record (1/4 ready)',
+    'http://d.test: waiting for a certificate: no record (1/4 ready)',
   );
 });

@@ -62,12 +62,6 @@ const stateOf = (facts: Facts) => {
   return `${scheme} ${state} ${reason}`.trim();
 };
 
-t.test('a name with a password is not served without a certificate', async (t) => {
-  const routes = [{ ...ROUTE, auth: 'users', hasCertificate: false }];
-  const certificates = [{ name: ROUTE.host, issuer: 'none', isDue: false }];
-  t.match(stateOf(factsOf(caddy(), { routes }, { certificates })), 'unserved passwords need a');
-});
-
 t.test('a name is served once each proxy has the present routes', async (t) => {
   t.equal(stateOf(factsOf()), 'https served');
   t.strictSame(problemsOf(factsOf()), []);
@@ -98,14 +92,15 @@ t.test('a name without a certificate says why', async (t) => {
         certificates: [{ name: ROUTE.host, issuer: 'x', isDue: true, ...status }],
       }),
     );
-  t.equal(withStatus({}), 'http uncertified');
-  t.equal(withStatus({ failure: { reason: 'caa' } }), 'http uncertified caa');
+  t.equal(withStatus({}), 'https uncertified');
+  t.equal(withStatus({ failure: { reason: 'caa' } }), 'https uncertified caa');
   const foreign = (ageMs: number) => ({
     unreached: { verdict: 'foreign', detail: '404', sinceMs: NOW_MS - ageMs },
   });
-  t.equal(withStatus(foreign(1_000)), 'http uncertified', 'the proxy may have lacked the name');
-  t.equal(withStatus(foreign(30_000)), 'http uncertified 404');
-  t.match(withStatus({ issuer: 'none' }), 'http served the swarm has no issuer');
+  t.equal(withStatus(foreign(1_000)), 'https uncertified', 'the proxy may have lacked the name');
+  t.equal(withStatus(foreign(30_000)), 'https uncertified 404');
+  const failure = { reason: 'the swarm has no issuer', isFinal: true };
+  t.match(withStatus({ failure }), /^https unserved the swarm has no issuer: set .* to none/);
   t.match(withStatus({ notAfterMs: NOW_MS - 1 }, {}), 'https unserved its certificate has expired');
 });
 

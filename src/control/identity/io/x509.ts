@@ -52,6 +52,14 @@ export async function signerOf(keyPem: string) {
   return { signingKey, signingAlgorithm: { name, hash } };
 }
 
+/** Returns the key identifier of a certificate's issuer in hexadecimal (RFC 5280 §4.2.1.1), if it has one. */
+export async function readAuthorityKeyId(der: Uint8Array): Promise<string | undefined> {
+  const x509 = await loadX509();
+  return new x509.X509Certificate(new Uint8Array(der)).getExtension(
+    x509.AuthorityKeyIdentifierExtension,
+  )?.keyId;
+}
+
 /** Returns a PKCS #10 request in DER for a host name. It has no common name, which could not hold a long name. */
 export async function createSigningRequest(name: string, keyPem: string): Promise<Uint8Array> {
   const x509 = await loadX509();

@@ -11,11 +11,11 @@ export const fetchRoutes = (client: AgentClient): Promise<RouteStatus[]> =>
 export const urlOf = ({ scheme, host, path }: RouteStatus) =>
   `${scheme}://${host}${path === '/' ? '' : path}`;
 
-export function describeRoute({ state, reason, auth }: RouteStatus): string {
+export function describeRoute({ state, reason }: RouteStatus): string {
   const words = {
     served: 'served',
     changing: 'changing',
-    uncertified: auth ? 'closed until it has a certificate' : 'served without a certificate so far',
+    uncertified: 'waiting for a certificate',
     unserved: 'not served',
   };
   return reason === undefined ? words[state] : `${words[state]}: ${reason}`;

@@ -4,7 +4,7 @@ import { printable } from '../../../base/printable.ts';
 import type { Json, ServiceJson } from '../../../cli/client/docker-json.ts';
 import type { SwarmApi } from '../../../cli/client/swarm-api.ts';
 import type { Stack, StackService } from '../../../cli/compose/convert.ts';
-import { specError } from '../../../cli/error.ts';
+import { specError, unfinished } from '../../../cli/error.ts';
 import type { DeployStep, PlannedServices } from '../../../cli/stack/step.ts';
 import { poll, type WaitOptions } from '../../../cli/stack/wait.ts';
 import {
@@ -168,6 +168,11 @@ async function waitForRoutes(api: SwarmApi, stack: Stack, options: WaitOptions):
     { ...options, remedy: "the stack is deployed; see 'shoal status'" },
     async () => {
       const routes = (await fetchRoutes(api.client)).filter(({ service }) => names.has(service));
+      const lost = routes.find(({ isFinal }) => isFinal);
+      if (lost)
+        throw unfinished(
+          printable(`the stack is deployed, but ${urlOf(lost)} is ${describeRoute(lost)}`),
+        );
       const text = describeOpenRoutes(routes);
       return text === undefined ? { text: '', result: routes } : { text };
     },

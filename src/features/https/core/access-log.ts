@@ -50,7 +50,6 @@ export const REFUSALS = {
   network: [503, 'The proxy does not reach this service yet.'],
   certificate: [503, 'The proxy has no certificate for this name.'],
   passwords: [503, 'The proxy has no usable passwords for this name.'],
-  plainPassword: [503, 'The proxy asks for no password until this name has a certificate.'],
 } as const;
 /** A slower 503 of the same size is a task's. */
 const OWN_503_SECONDS_MAX = 0.001;

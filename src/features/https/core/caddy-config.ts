@@ -71,11 +71,11 @@ export function buildCaddyConfig(input: CaddyInput, known: readonly NewerSetting
   const { sites, runFolder, httpsPort, httpPort = PROXY_PORTS.http } = input;
   const hasH2c = sites.some(({ routes }) => routes.some(isH2c));
   const closesH2c = hasH2c && known.includes('trusted_proxies_unix');
-  const certified = new Set(sites.flatMap(({ host, certificate }) => (certificate ? host : [])));
+  const secure = new Set(sites.flatMap((site) => (isPlain(site) ? [] : site.host)));
   const answer = (route: HttpRoute): Json => {
     const { redirectTo: to, networkId } = route;
     if (to !== undefined) {
-      if (certified.has(to)) return redirect('https', to, httpsPort);
+      if (secure.has(to)) return redirect('https', to, httpsPort);
       const plain = redirect('http', to, httpPort);
       return route.trustedProxies ? keepHttpsOfCdn(to, plain) : plain;
     }
@@ -92,10 +92,7 @@ export function buildCaddyConfig(input: CaddyInput, known: readonly NewerSetting
   const plain = (site: ServedSite) => {
     if (site.certificate !== undefined)
       return [{ handle: [redirect('https', '{http.request.host}', httpsPort)] }];
-    // A name with an own certificate is never served without it.
-    return typeof site.owner.certificate === 'string'
-      ? forward(site)
-      : [{ handle: [refuse(REFUSALS.certificate)] }];
+    return isPlain(site) ? forward(site) : [{ handle: [refuse(REFUSALS.certificate)] }];
   };
   const pems = new Map(
     sites.flatMap(({ certificate: one }) => (one ? [[one.chainPem, one.keyPem]] : [])),
@@ -233,8 +230,9 @@ function keepHttpsOfCdn(host: string, otherwise: Json): Json {
 }
 
 const isH2c = ({ protocol }: HttpRoute) => protocol === 'h2c';
-const takesPlainH2 = ({ owner, routes }: ServedSite) =>
-  owner.certificate === 'none' && routes.some(isH2c);
+/** Only the user's choice serves a name without TLS. A missing certificate does not. */
+const isPlain = ({ owner }: ServedSite) => owner.certificate === 'none';
+const takesPlainH2 = (site: ServedSite) => isPlain(site) && site.routes.some(isH2c);
 
 const below = (path: string) => path !== '/' && { match: [{ path: [path, `${path}/*`] }] };
 const subroute = (...routes: Json[]) => ({ handler: 'subroute', routes });
@@ -278,7 +276,7 @@ function protect(site: ServedSite): Json[] {
   const logins = Array.from(site.accounts, ([path, accounts]) => ({
     ...below(path),
     group: 'login',
-    handle: [askForPassword(site, accounts)],
+    handle: [askForPassword(accounts)],
   }));
   return [...refuseAmbiguousPaths(site), ...limits, ...logins];
 }
@@ -296,10 +294,8 @@ function refuseAmbiguousPaths({ routes }: ServedSite): Json[] {
   ];
 }
 
-function askForPassword({ certificate, owner }: ServedSite, lines: string): Json {
+function askForPassword(lines: string): Json {
   if (lines === '') return refuse(REFUSALS.passwords);
-  if (certificate === undefined && owner.certificate !== 'none')
-    return refuse(REFUSALS.plainPassword);
   const accounts = lines.split('\n').map((line) => {
     const [username, password] = line.split(':');
     return { username, password };

@@ -40,13 +40,14 @@ const BINDING_REMEDY =
 const ISSUER_REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/^externalAccountRequired/, BINDING_REMEDY],
   [/^(invalid|unsupported)Contact/, "correct the swarm's label shoal.acme.email"],
+  [/^invalidProfile/, "correct or remove the swarm's label shoal.acme.profile"],
   [/^rateLimited/, 'wait: the leader tries again when the issuer allows it'],
   // Another swarm from the same snapshot has rotated the key, or this one was restored from before a rotation.
   [/^unauthorized.*deactivated/, "run 'shoal https rotate' for a new account"],
   [/^caa/, "allow the issuer in the domain's CAA records"],
   [
     /^rejectedIdentifier/,
-    'choose a name that the issuer accepts, or supply your own certificate with the label shoal.http.certificate',
+    'choose a name that the issuer accepts, or set the label shoal.http.certificate to your own secrets, or to none for plain HTTP',
   ],
   [
     /^(dns|connection|unauthorized|incorrectResponse)/,
@@ -149,7 +150,7 @@ export const CERTIFICATE_RULES: Rules = {
       const areServed = group.every((one) => isServed(one, context));
       return {
         ...createProblem('order_failed', { ...first, names, areServed, isPublic }),
-        severity: areServed || first.issuer === 'none' ? 'warning' : 'failure',
+        severity: areServed ? 'warning' : 'failure',
       };
     });
   },

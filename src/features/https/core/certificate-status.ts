@@ -9,8 +9,12 @@ export interface CertificateStatus {
   readonly renewAtMs?: number;
   /** The leader is trying to get a new certificate. */
   readonly isDue: boolean;
-  /** The last attempt has failed. With `isOfIssuer` the reason concerns all names. */
-  readonly failure?: { readonly reason: string; readonly isOfIssuer: boolean };
+  /** The last attempt has failed. With `isOfIssuer` the reason concerns all names. With `isFinal` the leader does not try. */
+  readonly failure?: {
+    readonly reason: string;
+    readonly isOfIssuer: boolean;
+    readonly isFinal?: true;
+  };
   /** The leader's check does not find the swarm's proxy under the name. */
   readonly unreached?: {
     readonly verdict: 'no-proxy' | 'unresolved' | 'foreign' | 'silent';
@@ -48,7 +52,7 @@ export interface Revocation {
   readonly error?: string;
 }
 
-/** A renewal begins when a third of the lifetime is left, so it has failed for long when only this share remains. */
+/** A renewal begins when a third of the lifetime or more is left, so it has failed for long when only this share remains. */
 const EXPIRY_SHARE = 1 / 6;
 const EXPIRY_NOTICE_MS_MAX = 30 * 86_400_000;
 

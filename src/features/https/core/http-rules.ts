@@ -47,7 +47,7 @@ export interface HttpFacts {
   readonly obstacle: string | undefined;
 }
 
-export interface RouteFacts extends Omit<RouteStatus, 'scheme' | 'state' | 'reason'> {
+export interface RouteFacts extends Omit<RouteStatus, 'scheme' | 'state' | 'reason' | 'isFinal'> {
   readonly hasCertificate: boolean;
   /** The part of a digest with this index covers the name. */
   readonly digestPart: number;
@@ -57,8 +57,7 @@ export interface RouteFacts extends Omit<RouteStatus, 'scheme' | 'state' | 'reas
 
 const DURATION_MS_MIN = { proxy: 10_000, otherPorts: 10_000, noPort: 30_000, check: 20_000 };
 
-const NO_ISSUER_FOR_PASSWORDS =
-  'passwords need a certificate, and the swarm has no issuer: set shoal.http.certificate to your own secrets, or to none';
+const WITHOUT_ISSUER = 'set shoal.http.certificate to your own secrets, or to none for plain HTTP';
 
 type Proxy = { service: string; nodes: readonly NodeFacts[] };
 type Route = Pick<RouteFacts, 'host' | 'path' | 'service' | 'port'>;
@@ -347,13 +346,13 @@ export function listHttpRoutes(facts: Facts): RouteStatus[] {
   const statuses = new Map(facts.certificates?.map((one) => [one.name, one]));
   return http.routes.map((route) => {
     const { hasCertificate, digestPart, fault: _, ...fields } = route;
-    const { host, service, certificate, auth } = route;
+    const { host, service, certificate } = route;
     const fault = findRouteFault(facts, route);
     const reason =
       (fault && `${fault.text}: ${fault.remedy}`) ??
       ofProxies ??
       (services.get(service)?.tasks.some(isSteady) ? undefined : `no task of ${service} runs`);
-    const scheme = hasCertificate || certificate === 'own' ? 'https' : 'http';
+    const scheme = certificate === 'none' ? 'http' : 'https';
     const common = { ...fields, scheme } as const;
     if (reason !== undefined) return { ...common, state: 'unserved', reason };
     const update = services.get(service)?.stored?.updateStatus;
@@ -366,14 +365,17 @@ export function listHttpRoutes(facts: Facts): RouteStatus[] {
         state: 'changing',
         reason: `waiting for the proxy on ${listNodes(behind)}`,
       };
-    const { issuer, notAfterMs = Infinity, failure, unreached, limit } = statuses.get(host) ?? {};
+    const { notAfterMs = Infinity, failure, unreached, limit } = statuses.get(host) ?? {};
     if (notAfterMs <= facts.atMs)
       return { ...common, state: 'unserved', reason: 'its certificate has expired' };
     if (hasCertificate || certificate === 'none') return { ...common, state: 'served' };
-    if (issuer === 'none' && auth !== undefined)
-      return { ...common, state: 'unserved', reason: NO_ISSUER_FOR_PASSWORDS };
-    if (issuer === 'none')
-      return { ...common, state: 'served', reason: 'the swarm has no issuer of certificates' };
+    if (failure?.isFinal)
+      return {
+        ...common,
+        state: 'unserved',
+        reason: `${failure.reason}: ${WITHOUT_ISSUER}`,
+        isFinal: true,
+      };
     // The first check may come before the proxy has the name, and then takes the proxy for another server.
     const isEarly =
       unreached?.verdict === 'foreign' && facts.atMs - unreached.sinceMs < DURATION_MS_MIN.check;

@@ -21,7 +21,7 @@ const LIMIT_ID = 'only:';
 
 /**
  * Returns the rows that limit a proxy to these names: one that announces the limit, and one for each name. They travel
- * among the certificates, so a node never has a name without its key, and serves it by plain HTTP.
+ * among the certificates, so a node never has a name without its key.
  */
 export const limitSitesTo = (hosts: readonly string[]) =>
   ['', ...hosts].map((host) => ({ id: LIMIT_ID + host, chainPem: '', keyPem: '' }));

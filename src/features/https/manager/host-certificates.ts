@@ -121,7 +121,10 @@ export class HostCertificates {
   async #replaceKey(): Promise<void> {
     for (let attempt = 1; ; attempt++) {
       const view = this.view();
-      const [revision, account] = [view.account?.revision ?? 0, replaceKey(view, generateKey())];
+      const [revision, account] = [
+        view.account?.revision ?? 0,
+        replaceKey(view, generateKey('account')),
+      ];
       try {
         await this.#group.proposeForCaller({ kind: 'acme_account', revision, account });
         return;

@@ -63,7 +63,7 @@ export function locateProblems({ nodes: all }: Overview): (problem: Problem) => 
 export function describeRouteState<Tone>({ state }: RouteOverview, problemTone: Tone | undefined) {
   if (state === 'unserved') return { text: 'not served', tone: 'bad' } as const;
   if (problemTone !== undefined) return { text: 'with problems', tone: problemTone };
-  if (state === 'uncertified') return { text: 'plain HTTP only', tone: 'warning' } as const;
+  if (state === 'uncertified') return { text: 'not served yet', tone: 'warning' } as const;
   return { text: state, tone: undefined };
 }
 

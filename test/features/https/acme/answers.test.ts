@@ -17,12 +17,17 @@ import {
   AcmeError,
   parseRetryAfter,
 } from '../../../../src/features/https/acme/io/client.ts';
-import { generateKey, readChain } from '../../../../src/features/https/acme/io/keys.ts';
+import {
+  generateKey,
+  identifyCertificate,
+  readChain,
+} from '../../../../src/features/https/acme/io/keys.ts';
 import { checkHostName } from '../../../../src/features/https/acme/io/name-check.ts';
 import {
   authorizationSchema,
   orderSchema,
   parseProblem,
+  renewalInfoSchema,
 } from '../../../../src/features/https/acme/wire/messages.ts';
 import { labelRefusal } from '../../../../src/model/label-problems.ts';
 import { readLabel } from '../../../../src/model/labels.ts';
@@ -75,6 +80,30 @@ t.test('any JSON gives a short and printable reason, or none', async (t) => {
   );
 });
 
+t.test('renewal information needs a window that ends after its start', async (t) => {
+  const read = (start: unknown, end: unknown) =>
+    renewalInfoSchema.safeParse({ suggestedWindow: { start, end }, explanationURL: 1 }).data;
+  const [early, late] = ['2027-01-02T04:00:00.123456789Z', '2027-01-02T07:00:00+02:00'];
+  t.strictSame(read(early, late)?.suggestedWindow, {
+    startMs: Date.UTC(2027, 0, 2, 4, 0, 0, 123),
+    endMs: Date.UTC(2027, 0, 2, 5),
+  });
+  for (const end of [early, '2027-01-01T00:00:00Z', 'soon 2030', 1, undefined])
+    t.equal(read(early, end), undefined, `${end}`);
+});
+
+t.test("a certificate's identifier has its serial number as in DER", { skip }, async (t) => {
+  const folder = t.testdir();
+  const { path } = issue(folder, 'root');
+  for (const [serial, encoded] of Object.entries({ '0x87654321': 'AIdlQyE', '0x123': 'ASM' })) {
+    const chainPem = execFileSync('openssl', [
+      ...['req', '-x509', '-key', `${path}.key`, '-subj', '/CN=a', '-set_serial', serial],
+      ...['-addext', 'authorityKeyIdentifier=DER:30:04:80:02:fb:ff'],
+    ]);
+    t.equal(await identifyCertificate(`${chainPem}`), `-_8.${encoded}`);
+  }
+});
+
 t.test('Retry-After has seconds or a date, and a limit', async (t) => {
   const nowMs = Date.parse('2027-01-01T00:00:00Z');
   for (const [header, delayMs] of Object.entries({
@@ -120,7 +149,7 @@ t.test(
       t.equal(readLabel('shoal.acme.resolver', { 'shoal.acme.resolver': text }), server);
     for (const [name, value] of [
       ['shoal.acme.eab', `id:${key}`],
-      ['shoal.acme.root', generateKey().keyPem],
+      ['shoal.acme.root', generateKey('account').keyPem],
     ] as const)
       t.match(
         labelRefusal('swarm', { [name]: value }),
@@ -185,7 +214,7 @@ t.test('a broken issuer gives errors with a reason', { skip }, async (t) => {
   for (const [listener, wanted] of cases) {
     onPost = listener;
     const error = await client
-      .placeOrder(generateKey(), 'a.test')
+      .placeOrder(generateKey('account'), 'a.test')
       .catch((thrown: unknown) => thrown);
     t.type(error, AcmeError);
     t.match(error, wanted);
@@ -201,7 +230,7 @@ t.test('a broken issuer gives errors with a reason', { skip }, async (t) => {
     chainPem: /CERTIFICATE-----\n$/,
   });
   t.equal(readChain(cert, 'b.test', key), 'it is for another name');
-  t.equal(readChain(cert, 'a.test', generateKey().keyPem), 'it is for another key');
+  t.equal(readChain(cert, 'a.test', generateKey('account').keyPem), 'it is for another key');
   t.equal(readChain(cert + cert.replace('MII', 'AAA'), 'a.test', key), 'it is damaged');
   t.equal(readChain('{}', 'a.test', key), 'it is not in PEM format');
   t.equal(readChain(cert.repeat(99), 'a.test', key), 'it is too long');

@@ -14,7 +14,7 @@ import type { Labels } from '../../../../src/model/swarm-model.ts';
 import { World } from '../../../control/manager/managers.ts';
 import { serviceSpec } from '../../../control/store/core/commands.ts';
 import { networkSpec } from '../../../control/support.ts';
-import { Pebble, type PebbleOptions } from '../../../support/pebble.ts';
+import { CURRENT_PEBBLE, Pebble, type PebbleOptions } from '../../../support/pebble.ts';
 import { skipUnless } from '../../../support/prerequisites.ts';
 import { until, type Wait } from '../../../support/until.ts';
 
@@ -251,10 +251,61 @@ t.test(
       const fourth = await bed.untilNew('shop.test', third);
       const startOf = ({ chainPem }: typeof third) =>
         Date.parse(new X509Certificate(chainPem).validFrom);
-      t.ok(
-        startOf(fourth) - startOf(third) >= 5_000,
-        'the renewal waits for two thirds of the lifetime',
+      t.ok(startOf(fourth) - startOf(third) >= 5_000, 'the renewal waits for its time');
+    });
+  },
+);
+
+t.test(
+  'a profile is ordered, and a certificate that the issuer has revoked is replaced',
+  { skip: skipUnless('acme', join(CURRENT_PEBBLE, 'pebble')) },
+  async (t) => {
+    const bed = new Bed();
+    await bed.listen(t);
+    const DAY_SECONDS = 86_400;
+    const profiles = { long: 90 * DAY_SECONDS, short: 6 * DAY_SECONDS };
+    const pebble = await bed.startPebble(t, { profiles });
+    await pebble.setAddresses('shop.test', [bed.address]);
+    await bed.run(1, { ...pebble.labels, 'shoal.acme.profile': 'typo' }, async () => {
+      const certificates = bed.manager.feature(HttpsManager).certificates;
+      const issued = () => certificates.view().rows.get('shop.test')?.issued;
+      const daysOf = ({ chainPem }: { chainPem: string }) => {
+        const { validFromDate, validToDate } = new X509Certificate(chainPem);
+        return Math.round((+validToDate - +validFromDate) / 1000 / DAY_SECONDS);
+      };
+      await bed.deploy('shop.test');
+      const { reason } = await until('it fails', ACME_WAIT, () => bed.status('shop.test')?.failure);
+      t.equal(reason, 'invalidProfile: the issuer has no profile typo, only long, short');
+
+      await bed.setLabels({ 'shoal.acme.profile': 'short' });
+      const short = await bed.untilNew('shop.test');
+      t.equal(createPrivateKey(short.keyPem).asymmetricKeyDetails?.namedCurve, 'secp384r1');
+      await bed.setLabels({ 'shoal.acme.profile': 'long' });
+      const long = await bed.untilNew('shop.test', short);
+      t.strictSame([short, long].map(daysOf), [6, 90]);
+      const revoked = await until(
+        'the window is stored',
+        ACME_WAIT,
+        () => issued()?.renewalWindow && issued(),
       );
+      t.equal(bed.status('shop.test')?.isDue, false);
+
+      const client = new AcmeClient(certificates.view().settings, new AbortController().signal);
+      await client.connect(() => {});
+      await client.revoke(revoked);
+      // After a change of its settings the leader asks immediately, instead of in six hours.
+      await bed.setLabels({ 'shoal.acme.email': 'ops@shop.test' });
+      const third = await bed.untilNew('shop.test', long);
+      t.equal(
+        pebble.output().split('ARI: order').length - 1,
+        2,
+        'each order names its predecessor',
+      );
+
+      // The issuer refuses to replace a certificate of another account.
+      await certificates.rotate();
+      await bed.untilNew('shop.test', third);
+      t.match(pebble.count(), { accounts: 2, certificates: 4 });
     });
   },
 );

@@ -107,7 +107,7 @@ for (const caddy of skip ? [] : findCaddies())
       for (const [url, expected] of Object.entries({
         'https://www.shop.test/a%2Fb?c={env.HOME}': 'https://shop.test/a%2Fb?c={env.HOME}',
         'https://WWW.shop.test.//other.test': 'https://shop.test//other.test',
-        'http://early.test/a': 'https://shop.test/a',
+        'http://early.test/a': 503,
         'https://old.test/': 'https://ports.test/',
         'http://www.plain.test/a': 'http://plain.test/a',
         'https://ports.test/': 'api',

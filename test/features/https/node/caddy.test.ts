@@ -92,7 +92,7 @@ for (const caddy of skip ? [] : findCaddies())
       'https://xn--bcher-kva.test/api': 'web',
       'https://a.apps.test/': 'web',
       'https://only.apps.test/': 404,
-      'http://new.test/': 'web',
+      'http://new.test/': 503,
       'http://plain.test/.well-known/acme-challenge/abc': 'api',
       'https://plain.test/': 404,
       'http://lost.test/': 503,
@@ -109,6 +109,7 @@ for (const caddy of skip ? [] : findCaddies())
     });
     const cookie = `Cookie: a=${'b'.repeat(50_000)}`;
     t.equal((await get('http://shop.test', '-H', cookie)).status, 308, 'large headers are read');
+    t.equal((await get('http://new.test/.well-known/acme-challenge/a')).body, 'a.th-umb_1');
     const challenge = 'http://shop.test/.well-known/acme-challenge';
     t.equal((await get(`${challenge}/a-B_9`)).body, 'a-B_9.th-umb_1');
     for (const token of ['%3Cb%3E', '{env.HOME}', 'a/b', 'a%0A'])

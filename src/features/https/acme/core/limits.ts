@@ -9,10 +9,12 @@ import type {
   CountedOrder,
   IssuedCertificate,
 } from '../../../../control/wire/certificate-model.ts';
+import type { AcmeSettings } from './settings.ts';
 
 export const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
 const WEEK_MS = 7 * 24 * HOUR_MS;
+const SHORT_LIFETIME_MS = 10 * 24 * HOUR_MS;
 const ACCOUNT_WINDOW_MS = 3 * HOUR_MS;
 /** Each window is this much longer than the issuer's, because a request is counted before the issuer gets it. */
 const MARGIN_MS = 5 * MINUTE_MS;
@@ -43,20 +45,36 @@ const isAhead = (atMs: number, nowMs: number) => atMs > nowMs + HOUR_MS;
 export const endOf = (sinceMs: number | undefined, delayMs: number, nowMs: number): number =>
   sinceMs === undefined || isAhead(sinceMs, nowMs) ? 0 : sinceMs + delayMs;
 
-/** Returns the time at two thirds of the lifetime. It is later if the issuer has backdated the certificate by much. */
-export function renewalTimeMs(issued: IssuedCertificate): number {
-  const { notBeforeMs, notAfterMs, obtainedAtMs } = issued;
+/**
+ * Returns the time at two thirds of the lifetime, or at half of a short one, as Let's Encrypt advises. It is later if the
+ * issuer has backdated the certificate by much.
+ */
+function regularTimeMs({ notBeforeMs, notAfterMs, obtainedAtMs }: IssuedCertificate): number {
+  const lifetimeMs = notAfterMs - notBeforeMs;
   return Math.round(
     Math.max(
-      notBeforeMs + ((notAfterMs - notBeforeMs) * 2) / 3,
+      notBeforeMs + lifetimeMs * (lifetimeMs < SHORT_LIFETIME_MS ? 1 / 2 : 2 / 3),
       obtainedAtMs + Math.max((notAfterMs - obtainedAtMs) / 3, RENEWAL_PERIOD_MS_MIN),
     ),
   );
 }
 
+/** Returns a time in the issuer's window, unless the regular one is earlier. */
+export function renewalTimeMs(issued: IssuedCertificate): number {
+  if (issued.renewalWindow === undefined) return regularTimeMs(issued);
+  const { startMs, endMs } = issued.renewalWindow;
+  // The time should be random (RFC 9773 §4.2), and all managers must choose the same one.
+  const share = (issued.obtainedAtMs % 1_000) / 1_000;
+  return Math.min(Math.round(startMs + share * (endMs - startMs)), regularTimeMs(issued));
+}
+
 /** Returns the time from which the name needs a new certificate. */
-export function dueTimeMs({ issued, requests }: CertificateRow, directory: string): number {
-  return issued?.directory === directory && issued.requests >= requests ? renewalTimeMs(issued) : 0;
+export function dueTimeMs(
+  { issued, requests }: CertificateRow,
+  { directory, profile }: Pick<AcmeSettings, 'directory' | 'profile'>,
+): number {
+  const isAsOrdered = issued?.directory === directory && issued.profile === profile;
+  return isAsOrdered && issued.requests >= requests ? renewalTimeMs(issued) : 0;
 }
 
 /** Returns the orders that still count towards a rate limit. */
@@ -98,7 +116,7 @@ export function waitForName(row: CertificateRow, directory: string, nowMs: numbe
   // An issuer whose certificates last less than a week expects their regular renewals besides.
   const isRenewal = issued?.directory === directory && renewalTimeMs(issued) <= nowMs;
   const renewals = isRenewal
-    ? Math.floor(WEEK_MS / (renewalTimeMs(issued) - issued.obtainedAtMs))
+    ? Math.floor(WEEK_MS / (regularTimeMs(issued) - issued.obtainedAtMs))
     : 0;
   const perWeek = CERTIFICATES_PER_WEEK + renewals;
   return longest(

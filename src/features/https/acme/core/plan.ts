@@ -5,6 +5,7 @@ import type {
   HeldAccount,
   NameCheck,
 } from '../../../../control/wire/certificate-model.ts';
+import { isRefusedByIssuer } from '../../../../model/https/acme-values.ts';
 import { type AccountView, listRetired } from './accounts.ts';
 import {
   dueTimeMs,
@@ -19,6 +20,7 @@ import {
   waitForAccount,
   waitForName,
 } from './limits.ts';
+import { type Delay, nextQueryMs, type RenewalInfoMemory } from './renewal-info.ts';
 
 export interface AcmeView extends AccountView {
   /** This value changes with the settings. It is stored, so it does not reveal them. */
@@ -34,14 +36,15 @@ export interface IssuanceMemory {
   /** The leader has last read the directory, and with it the issuer's clock, at this time and with these settings. */
   connected?: { readonly atMs: number; readonly settingsId: string };
   readonly checkedAtMs: Map<string, number>;
-  readonly polled: Map<string, { readonly atMs: number; readonly delayMs: number }>;
+  readonly polled: Map<string, Delay>;
+  readonly renewalInfo: RenewalInfoMemory;
 }
 
 export type AcmeStep =
   | { readonly kind: 'connect' }
   | { readonly kind: 'deactivate'; readonly retired: HeldAccount }
   | { readonly kind: 'check'; readonly rows: readonly CertificateRow[] }
-  | { readonly kind: 'place' | 'advance' | 'remove'; readonly row: CertificateRow }
+  | { readonly kind: 'place' | 'advance' | 'query' | 'remove'; readonly row: CertificateRow }
   | { readonly kind: 'wait'; readonly untilMs: number };
 
 const BACKOFFS = {
@@ -136,7 +139,8 @@ function findRemovable({ names, rows }: AcmeView, nowMs: number): CertificateRow
 }
 
 export function planStep(view: AcmeView, memory: IssuanceMemory, nowMs: number): AcmeStep {
-  const { settings, names, account } = view;
+  const { settings, account } = view;
+  const names = view.names.filter((name) => !isRefusedByIssuer(name, settings.directory));
   let untilMs = Infinity;
   const hasCome = (atMs: number) => {
     if (atMs > nowMs) untilMs = Math.min(untilMs, atMs);
@@ -162,9 +166,12 @@ export function planStep(view: AcmeView, memory: IssuanceMemory, nowMs: number):
   const urgent: CertificateRow[] = [];
   const routine: CertificateRow[] = [];
   let placeable: CertificateRow | undefined;
+  let queryable: CertificateRow | undefined;
   for (const name of names) {
     const row = rowOf(view, name);
-    const isDue = hasCome(dueTimeMs(row, settings.directory));
+    const isDue = hasCome(dueTimeMs(row, settings));
+    if (!isDue && isIssuerFree && hasCome(nextQueryMs(memory.renewalInfo, name, nowMs)))
+      queryable ??= row;
     const mayAsk =
       isDue && isIssuerFree && hasCome(waitForOrder(view, row, ofAccount, nowMs).untilMs);
     if (isDue && hasOpenOrder(view, row)) {
@@ -190,6 +197,7 @@ export function planStep(view: AcmeView, memory: IssuanceMemory, nowMs: number):
       : { kind: 'connect' };
   const rows = [...urgent, ...routine].slice(0, CHECKS_MAX);
   if (rows.length > 0) return { kind: 'check', rows };
+  if (queryable !== undefined) return { kind: 'query', row: queryable };
   const row = findRemovable(view, nowMs);
   return row === undefined ? { kind: 'wait', untilMs } : { kind: 'remove', row };
 }

@@ -31,6 +31,7 @@ export function readAcmeSettings(
     directory,
     rootPem: readLabel('shoal.acme.root', labels),
     email: readLabel('shoal.acme.email', labels),
+    profile: readLabel('shoal.acme.profile', labels),
     /** The external account binding (RFC 8555 §7.3.4). Its key is in base64url. */
     binding,
     resolver: readLabel('shoal.acme.resolver', labels),

@@ -28,10 +28,12 @@ import {
   type Order,
   orderSchema,
   parseProblem,
+  type RenewalInfo,
+  renewalInfoSchema,
   toReason,
   urlSchema,
 } from '../wire/messages.ts';
-import { jwkOf } from './keys.ts';
+import { identifyCertificate, jwkOf } from './keys.ts';
 import { signBinding, signRequest } from './signatures.ts';
 
 const RESPONSE_BYTES_MAX = 262_144;
@@ -54,7 +56,7 @@ export class AcmeError extends AgentError<AcmeErrorDetail> {}
 export const acmeError = (reason: string, detail: Omit<AcmeErrorDetail, 'code'> = {}) =>
   new AcmeError({ code: 'ACME_FAILED', ...detail }, toReason(reason));
 
-type PolledOrder = Order & { retryAfterMs?: number | undefined };
+type Polled<Value> = Value & { retryAfterMs?: number | undefined };
 
 /** The simulator has another implementation of the methods that the leader uses. */
 export type Issuer = Omit<AcmeClient, 'revoke'>;
@@ -96,6 +98,10 @@ export class AcmeClient {
     this.#directory = expect(directorySchema, parseJson(reply.text), 'directory');
   }
 
+  listProfiles(): readonly string[] {
+    return Object.keys(this.#directory.meta?.profiles ?? {});
+  }
+
   /** Returns the account's URL. The issuer returns the existing account of a key that it knows. */
   async register(keyPem: string): Promise<string> {
     const { binding } = this.#settings;
@@ -135,14 +141,50 @@ export class AcmeClient {
     });
   }
 
-  /** Returns the order's URL. */
-  async placeOrder(account: AcmeAccount, name: string): Promise<string> {
-    const payload = { identifiers: [{ type: 'dns', value: name }] };
-    const reply = await this.#post(account, this.#directory.newOrder, payload);
+  /** Returns the order's URL. @param replaced The name's current certificate, if it is from this issuer. */
+  async placeOrder(
+    account: AcmeAccount,
+    name: string,
+    replaced?: IssuedCertificate,
+  ): Promise<string> {
+    const payload = {
+      identifiers: [{ type: 'dns', value: name }],
+      profile: this.#settings.profile,
+    };
+    const post = (more: object) =>
+      this.#post(account, this.#directory.newOrder, { ...payload, ...more });
+    const replaces = replaced && (await this.#identify(replaced));
+    const reply = await post({ replaces }).catch((error: unknown) => {
+      // An issuer refuses `replaces` for a certificate of another account, and for one that an abandoned order has
+      // claimed (RFC 9773 §5). The statuses vary, and the field must never prevent a renewal.
+      if (!replaces || !(error instanceof AcmeError)) throw error;
+      const { status, retryAfterMs } = error.detail;
+      if (status === undefined || status === 429 || status === 503 || retryAfterMs) throw error;
+      return post({});
+    });
     return expect(urlSchema, reply.headers.location, 'order');
   }
 
-  async readOrder(account: AcmeAccount, url: string): Promise<PolledOrder> {
+  /** Returns `undefined` if the issuer has no renewal information (RFC 9773). */
+  async readRenewalInfo(issued: IssuedCertificate): Promise<Polled<RenewalInfo> | undefined> {
+    const id = await this.#identify(issued);
+    if (id === undefined) return undefined;
+    const reply = await this.#send(
+      'GET',
+      `${this.#directory.renewalInfo?.replace(/\/$/, '')}/${id}`,
+    );
+    if (reply.status !== 200) throw refusalOf(reply);
+    return {
+      ...expect(renewalInfoSchema, parseJson(reply.text), 'renewal information'),
+      retryAfterMs: retryAfterOf(reply),
+    };
+  }
+
+  async #identify({ chainPem }: IssuedCertificate): Promise<string | undefined> {
+    return this.#directory.renewalInfo && identifyCertificate(chainPem);
+  }
+
+  async readOrder(account: AcmeAccount, url: string): Promise<Polled<Order>> {
     const reply = await this.#post(account, url);
     return {
       ...expect(orderSchema, parseJson(reply.text), 'order'),

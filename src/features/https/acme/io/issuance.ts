@@ -3,6 +3,7 @@
  * and whatever a next leader needs is stored before it is used, so the leader may die between any two lines.
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../../../../base/assert.ts';
 import { withoutUndefined } from '../../../../base/collections.ts';
 import type { Logger } from '../../../../base/logger.ts';
@@ -25,11 +26,12 @@ import {
   planStep,
   waitForIssuer,
 } from '../core/plan.ts';
+import { delayAfterFailure, delayAfterIssuance, delayAfterResponse } from '../core/renewal-info.ts';
 import { retireIssued } from '../core/replaced.ts';
 import type { AcmeSettings } from '../core/settings.ts';
 import type { Order } from '../wire/messages.ts';
 import { AcmeError, acmeError, type Issuer } from './client.ts';
-import type { Chain } from './keys.ts';
+import type { Chain, KeyUse } from './keys.ts';
 
 export interface IssuanceHost {
   readonly log: Logger;
@@ -45,7 +47,7 @@ export interface IssuanceHost {
   monotonicMs(): number;
   openIssuer(settings: AcmeSettings): Issuer;
   check(name: string, thumbprint: string, settings: AcmeSettings): Promise<NameCheckResult>;
-  generateKey(): Pick<AcmeAccount, 'keyPem' | 'thumbprint'>;
+  generateKey(use: KeyUse): Pick<AcmeAccount, 'keyPem' | 'thumbprint'>;
   createRequest(name: string, keyPem: string): Promise<Uint8Array>;
   readChain(text: string, name: string, keyPem: string): Chain | string;
 }
@@ -80,7 +82,11 @@ const patch = <Row extends object>(row: Row, changes: Patch<Row>) =>
 /** Obtains and renews certificates by ACME, on the leader. */
 export class Issuance {
   readonly #host: IssuanceHost;
-  readonly #memory: IssuanceMemory = { checkedAtMs: new Map(), polled: new Map() };
+  readonly #memory: IssuanceMemory = {
+    checkedAtMs: new Map(),
+    polled: new Map(),
+    renewalInfo: { byName: new Map() },
+  };
   /** This leader has asked the issuer to validate the order with this URL, by name. */
   readonly #accepted = new Map<string, string>();
   #issuer: Issuer | undefined;
@@ -103,6 +109,7 @@ export class Issuance {
     if (step.kind === 'connect') await this.#connect(view);
     else if (step.kind === 'deactivate') await this.#deactivate(view, step.retired);
     else if (step.kind === 'check') await this.#check(view, step.rows);
+    else if (step.kind === 'query') await this.#query(step.row);
     else if (step.kind === 'remove') await this.#remove(step.row);
     else await this.#work(view, step.row, step.kind);
     return 0;
@@ -179,9 +186,12 @@ export class Issuance {
     if (view.account === undefined || isRebound)
       await this.#host.saveAccount(
         view.account?.revision ?? 0,
-        replaceKey(view, this.#host.generateKey()),
+        replaceKey(view, this.#host.generateKey('account')),
       );
-    if (this.#memory.connected?.settingsId !== settingsId) this.#memory.checkedAtMs.clear();
+    if (this.#memory.connected?.settingsId !== settingsId) {
+      this.#memory.checkedAtMs.clear();
+      this.#memory.renewalInfo.byName.clear();
+    }
     const issuer = this.#host.openIssuer(settings);
     try {
       await issuer.connect((nowMs) => {
@@ -189,6 +199,7 @@ export class Issuance {
       });
       // The local clock may have ended the issuer's delay too early.
       if (waitForIssuer(view, this.#nowMs()).untilMs > this.#nowMs()) return;
+      requireProfile(issuer, settings);
       const account = this.#account();
       let { registration } = account;
       if (registration?.directory !== directory) {
@@ -253,9 +264,39 @@ export class Issuance {
     for (const result of results) if (result.status === 'rejected') throw result.reason;
   }
 
+  /** Stores the issuer's advice on when to renew. Without a valid response, its earlier advice stands. */
+  async #query(row: CertificateRow): Promise<void> {
+    const { name, issued } = row;
+    assert(this.#issuer !== undefined && issued !== undefined, 'the name has a certificate');
+    const memory = this.#memory.renewalInfo;
+    try {
+      const info = await this.#issuer.readRenewalInfo(issued);
+      const { suggestedWindow: renewalWindow, explanationURL: explanation } = info ?? {};
+      const isNew = renewalWindow && !isDeepStrictEqual(renewalWindow, issued.renewalWindow);
+      // A user may have revoked and removed the certificate meanwhile.
+      if (isNew && this.#latest(row).issued?.keyPem === issued.keyPem) {
+        await this.#save(row, { issued: { ...issued, renewalWindow } });
+        const [start, end] = [renewalWindow.startMs, renewalWindow.endMs].map((ms) => new Date(ms));
+        this.#host.log.info({ name, start, end, explanation }, 'renewal window of certificate set');
+      }
+      memory.byName.set(name, {
+        atMs: this.#nowMs(),
+        delayMs: delayAfterResponse(info?.retryAfterMs),
+      });
+    } catch (error) {
+      if (!(error instanceof AcmeError)) throw error;
+      this.#host.log.warn({ name, reason: error.message }, 'renewal information unavailable');
+      const { status, retryAfterMs } = error.detail;
+      const delay = { atMs: this.#nowMs(), delayMs: delayAfterFailure(retryAfterMs) };
+      memory.byName.set(name, delay);
+      if (status === 429 || status === 503) memory.pause = delay;
+    }
+  }
+
   async #remove({ name, revision }: CertificateRow): Promise<void> {
     await this.#host.saveCertificate(name, revision, undefined);
-    for (const table of [this.#memory.checkedAtMs, this.#memory.polled, this.#accepted])
+    const { checkedAtMs, polled, renewalInfo } = this.#memory;
+    for (const table of [checkedAtMs, polled, renewalInfo.byName, this.#accepted])
       table.delete(name);
   }
 
@@ -292,10 +333,15 @@ export class Issuance {
       order: undefined,
       orders: keepCounted([...row.orders, counted], placedAtMs),
     });
-    const url = await issuer.placeOrder(account, row.name);
-    const { keyPem } = this.#host.generateKey();
+    const { directory, profile } = view.settings;
+    const { issued } = row;
+    const isReplaced = issued?.directory === directory && issued.notAfterMs > placedAtMs;
+    const url = await issuer.placeOrder(account, row.name, isReplaced ? issued : undefined);
+    const { keyPem } = this.#host.generateKey('certificate');
     const accountUrl = account.registration?.url ?? '';
-    await this.#save(row, { order: { accountUrl, url, keyPem, placedAtMs } });
+    await this.#save(row, {
+      order: { accountUrl, url, keyPem, placedAtMs, ...(profile && { profile }) },
+    });
     this.#memory.polled.delete(row.name);
     this.#accepted.delete(row.name);
     this.#host.log.info({ name: row.name }, 'certificate ordered');
@@ -370,7 +416,7 @@ export class Issuance {
     order: Order,
   ) {
     const { name } = row;
-    const { keyPem } = open;
+    const { keyPem, profile } = open;
     if (order.certificate === undefined)
       throw acmeError("the issuer's valid order has no certificate");
     const chain = this.#host.readChain(
@@ -387,7 +433,7 @@ export class Issuance {
     const { directory } = view.settings;
     const { requests, check } = this.#latest(row);
     await this.#save(row, {
-      issued: { ...chain, directory, keyPem, obtainedAtMs, requests },
+      issued: { ...chain, directory, keyPem, obtainedAtMs, requests, ...(profile && { profile }) },
       replaced: retireIssued(this.#latest(row), obtainedAtMs),
       orders: this.#recount(row, view, true),
       order: undefined,
@@ -395,6 +441,8 @@ export class Issuance {
       // The issuer has reached the name, so a check that fails shows only that the leader cannot see it.
       check: check?.verdict === 'reached' ? check : undefined,
     });
+    const delayMs = delayAfterIssuance(row.issued, obtainedAtMs);
+    this.#memory.renewalInfo.byName.set(name, { atMs: obtainedAtMs, delayMs });
     const notAfter = new Date(chain.notAfterMs).toISOString();
     this.#host.log.info({ name, notAfter }, 'certificate obtained');
   }
@@ -413,6 +461,14 @@ export class Issuance {
     }
     return error ?? 'the order has expired, or the issuer has given no reason';
   }
+}
+
+/** A client must not order a profile that the issuer does not list. Some issuers would ignore it. */
+function requireProfile(issuer: Issuer, { profile }: AcmeSettings): void {
+  const offered = issuer.listProfiles();
+  if (profile === undefined || offered.includes(profile)) return;
+  const others = offered.length > 0 ? `, only ${offered.toSorted().join(', ')}` : '';
+  throw acmeError(`invalidProfile: the issuer has no profile ${profile}${others}`);
 }
 
 type Registration = NonNullable<AcmeAccount['registration']>;

@@ -1,4 +1,4 @@
-/** Keys and chains of ACME. All keys are ECDSA on P-256, which every issuer must accept (RFC 8555 §6.2). */
+/** Keys and chains of ACME. */
 import {
   createHash,
   createPrivateKey,
@@ -6,6 +6,7 @@ import {
   generateKeyPairSync,
   X509Certificate,
 } from 'node:crypto';
+import { readAuthorityKeyId } from '../../../../control/identity/index.ts';
 import { pemBlocks } from '../../../../control/wire/pem.ts';
 
 /** A row of the store has room for this. Chains of public issuers have 3 to 6 kB. */
@@ -23,9 +24,14 @@ export function jwkOf(keyPem: string): object {
   return { crv, kty, x, y };
 }
 
-export function generateKey(): { readonly keyPem: string; readonly thumbprint: string } {
+/** Every issuer must accept an account's key on P-256 (RFC 8555 §6.2). Let's Encrypt recommends P-384 for certificates. */
+const CURVES = { account: 'P-256', certificate: 'P-384' } as const;
+
+export type KeyUse = keyof typeof CURVES;
+
+export function generateKey(use: KeyUse): { readonly keyPem: string; readonly thumbprint: string } {
   const { privateKey: keyPem } = generateKeyPairSync('ec', {
-    namedCurve: 'P-256',
+    namedCurve: CURVES[use],
     publicKeyEncoding: { type: 'spki', format: 'pem' },
     privateKeyEncoding: { type: 'pkcs8', format: 'pem' },
   });
@@ -33,6 +39,18 @@ export function generateKey(): { readonly keyPem: string; readonly thumbprint: s
     .update(JSON.stringify(jwkOf(keyPem)))
     .digest('base64url');
   return { keyPem, thumbprint };
+}
+
+/** Returns the identifier of RFC 9773 §4.1, or `undefined` if the certificate does not name its issuer's key. */
+export async function identifyCertificate(chainPem: string): Promise<string | undefined> {
+  const { raw, serialNumber } = new X509Certificate(chainPem);
+  const keyId = await readAuthorityKeyId(raw).catch(() => undefined);
+  const digits = serialNumber.length % 2 === 0 ? serialNumber : `0${serialNumber}`;
+  // In DER, a positive integer whose first bit is set begins with a zero byte.
+  const serial = /^[89A-F]/i.test(digits) ? `00${digits}` : digits;
+  return (
+    keyId && [keyId, serial].map((hex) => Buffer.from(hex, 'hex').toString('base64url')).join('.')
+  );
 }
 
 /** Returns the chain, or why a proxy could not serve it. One such chain would make Caddy refuse its whole configuration. */

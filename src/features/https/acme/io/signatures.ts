@@ -12,8 +12,10 @@ export async function signRequest(
   header: object,
   payload: object | undefined,
 ): Promise<string> {
-  const signer = new FlattenedSign(encode(payload)).setProtectedHeader({ alg: 'ES256', ...header });
-  return JSON.stringify(await signer.sign(createPrivateKey(keyPem)));
+  const key = createPrivateKey(keyPem);
+  const alg = key.asymmetricKeyDetails?.namedCurve === 'secp384r1' ? 'ES384' : 'ES256';
+  const signer = new FlattenedSign(encode(payload)).setProtectedHeader({ alg, ...header });
+  return JSON.stringify(await signer.sign(key));
 }
 
 /** Returns the external account binding (§7.3.4). */

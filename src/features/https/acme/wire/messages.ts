@@ -18,7 +18,27 @@ export const directorySchema = z.object({
   newOrder: urlSchema,
   /** An issuer without it can still issue. */
   revokeCert: urlSchema.optional().catch(undefined),
+  renewalInfo: urlSchema.optional().catch(undefined),
+  /** The keys are the names of the profiles (draft-ietf-acme-profiles §3). */
+  meta: z
+    .object({ profiles: z.record(z.string(), z.unknown()) })
+    .optional()
+    .catch(undefined),
 });
+
+// biome-ignore lint/style/noRestrictedGlobals: Parsing a date does not read the clock.
+const timeSchema = z.iso.datetime({ offset: true }).transform(Date.parse);
+
+/** RFC 9773 §4.2, by which a window that does not end after its start is invalid. */
+export const renewalInfoSchema = z.object({
+  suggestedWindow: z
+    .object({ start: timeSchema, end: timeSchema })
+    .transform(({ start, end }) => ({ startMs: start, endMs: end }))
+    .refine(({ startMs, endMs }) => startMs < endMs),
+  explanationURL: z.string().max(URL_CHARS_MAX).optional().catch(undefined),
+});
+
+export type RenewalInfo = z.output<typeof renewalInfoSchema>;
 
 export type Directory = z.output<typeof directorySchema>;
 
