@@ -153,7 +153,7 @@ function isSound(method: string, route: string, answer: Answer): boolean {
     answer.status === 503 ||
     /update out of sequence|invalid join token|constraint expected|' is invalid/.test(answer.text);
   return (
-    isMeant && (isBare || answer.body !== undefined) && answer.headers['api-version'] === '1.51'
+    isMeant && (isBare || answer.body !== undefined) && answer.headers['api-version'] === '1.57'
   );
 }
 

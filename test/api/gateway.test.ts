@@ -630,7 +630,8 @@ t.test('offers the API versions that both the agent and the engine serve', async
   for (const [apiVersion, offered] of [
     ['1.41', '1.41'],
     ['1.47', '1.47'],
-    ['1.52', '1.51'],
+    ['1.52', '1.52'],
+    ['1.58', '1.57'],
   ]) {
     const state = { isUnreachable: false, apiVersion };
     const { ask } = await open(t, undefined, state);
@@ -643,10 +644,10 @@ t.test('offers the API versions that both the agent and the engine serve', async
         { Name: 'Shoal', Details: range },
       ],
     });
-    t.equal((await ask('GET', '/v1.51/services')).status, 200);
-    t.match(await ask('GET', '/v1.52/services'), {
+    t.equal((await ask('GET', '/v1.57/services')).status, 200);
+    t.match(await ask('GET', '/v1.58/services'), {
       status: 400,
-      body: { message: /too new. Maximum supported API version is 1.51/ },
+      body: { message: /too new. Maximum supported API version is 1.57/ },
     });
   }
 });

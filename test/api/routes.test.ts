@@ -21,7 +21,7 @@ t.test("ping returns versions and the node's role", async (t) => {
       t.equal(answer.status, 200);
       t.equal(answer.text, method === 'GET' ? 'OK' : '');
       t.match(answer.headers, {
-        'api-version': '1.51',
+        'api-version': '1.57',
         'builder-version': '2',
         'cache-control': 'no-cache, no-store, must-revalidate',
         'content-type': 'text/plain; charset=utf-8',
@@ -38,7 +38,7 @@ t.test("every response has the engine's headers", async (t) => {
   const { call } = await serve(t);
   for (const path of ['/info', '/nope', '/v1.99/info', '/nodes/nope']) {
     t.match((await call('GET', path)).headers, {
-      'api-version': '1.51',
+      'api-version': '1.57',
       'docker-experimental': 'false',
       ostype: 'linux',
       server: 'Shoal/0.10.0 (linux)',
@@ -49,10 +49,10 @@ t.test("every response has the engine's headers", async (t) => {
 
 t.test('serves routes with and without a version, and 404 for others', async (t) => {
   const { call } = await serve(t);
-  for (const path of ['/nodes', '/v1.24/nodes', '/v1.45/nodes', '/v1.51/nodes']) {
+  for (const path of ['/nodes', '/v1.24/nodes', '/v1.45/nodes', '/v1.57/nodes']) {
     t.equal((await call('GET', path)).status, 200, path);
   }
-  t.equal((await call('GET', '/v1.52/nodes')).status, 400);
+  t.equal((await call('GET', '/v1.58/nodes')).status, 400);
   t.equal((await call('GET', '/v1.23/nodes')).status, 400);
   const requests = [
     ['GET', '/nope'],

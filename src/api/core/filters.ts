@@ -17,7 +17,7 @@ export const FILTER_VALUES_MAX = 1000;
 
 export const CONTAINER_FILTERS = [
   ...['ancestor', 'before', 'exited', 'expose', 'health', 'id', 'isolation', 'is-task', 'label'],
-  ...['name', 'network', 'publish', 'since', 'status', 'volume'],
+  ...['name', 'network', 'publish', 'since', 'status', 'volume', 'annotation'],
 ];
 
 const METACHARACTER = /[.*+?()[\]\\^$|]/;

@@ -11,6 +11,7 @@ const REMOVED = {
     'InitCommit.Expected',
   ],
   '1.50': ['BridgeNfIptables', 'BridgeNfIp6tables'],
+  '1.52': ['KernelMemoryTCP'],
 };
 
 /** Removes the fields that the client's API version no longer has. */

@@ -64,6 +64,15 @@ const ENGINE_OPTIONS: readonly NewerOption[] = [
   ...['reserved-space', 'max-used-space', 'min-free-space'].map((name) =>
     parameter(name, '1.48', /^POST \/build\/prune$/),
   ),
+  [
+    'more than one platform',
+    '1.52',
+    ({ route, query }) => /^\w+ \/images\//.test(route) && query.getAll('platform').length > 1,
+  ],
+  // Its fields were renamed, and a newer client would read the old ones as an empty engine.
+  ['this format of disk usage', '1.52', ({ route }) => route === 'GET /system/df'],
+  ['MacAddress', '1.54', ({ body }) => asObject(body['EndpointConfig'])['MacAddress']],
+  ['Umask', '1.56', ({ body }) => asObject(body['HostConfig'])['Umask'] != null],
 ];
 
 /**

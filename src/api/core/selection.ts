@@ -87,7 +87,7 @@ export function selectHostContainers(
   filters: Filters,
   isAll: boolean,
 ): HostContainer[] {
-  if (['network', 'volume'].some((key) => filters.has(key))) return [];
+  if (['annotation', 'network', 'volume'].some((key) => filters.has(key))) return [];
   const isTask = booleanFilter(filters, 'is-task') ?? true;
   return containers.filter(
     ({ id, name, image, labels, state, exitCode = 0, health, ports = [] }) =>

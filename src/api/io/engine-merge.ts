@@ -171,7 +171,11 @@ async function isDockerSwarmNetwork(engine: Upstream, ref: string): Promise<bool
 
 /** Removes unused local networks. The engine's own `POST /networks/prune` would also remove those of a Docker Swarm. */
 async function pruneLocalNetworks(engine: Upstream, call: Call, all: unknown): Promise<unknown> {
-  if (!asList(all).some(isOfSwarm)) return requireJson(engine, { method: 'POST', path: call.url });
+  // A client that asks for progress (API 1.56) must accept a single report too.
+  const { url: path } = call.query.has('stream')
+    ? withParameters(call, { stream: undefined })
+    : call;
+  if (!asList(all).some(isOfSwarm)) return requireJson(engine, { method: 'POST', path });
   const { filters, untilMs } = readPruneFilters(call);
   const deleted: unknown[] = [];
   for (const { Id, Name, Created, Labels, ConfigOnly } of localNetworks(all).map(asObject)) {

@@ -7,6 +7,7 @@ import {
   matchesValue,
   parseFilters,
 } from '../core/filters.ts';
+import { compareApiVersions } from '../core/version.ts';
 import { badRequest, unavailable } from '../wire/errors.ts';
 import type { SwarmEvent } from '../wire/records.ts';
 import { eventLine } from '../wire/system-json.ts';
@@ -126,7 +127,8 @@ export class EventStreams {
         this.#takeShare(call.caller, response);
         this.#open += 1;
         // The CLI waits for the response head.
-        response.writeHead(200, { 'Content-Type': 'application/json' }).flushHeaders();
+        const format = compareApiVersions(call.version, '1.52') < 0 ? 'json' : 'jsonl';
+        response.writeHead(200, { 'Content-Type': `application/${format}` }).flushHeaders();
         const writer = new EventWriter(response);
         const write = (event: SwarmEvent) =>
           writer.write(this.#lines.getOrInsertComputed(event, eventLine));

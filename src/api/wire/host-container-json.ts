@@ -38,6 +38,7 @@ export function hostContainerJson(container: HostContainer, nowMs: number) {
     Status: statusText(container, nowMs),
     HostConfig: { NetworkMode: 'default' },
     NetworkSettings: { Networks: {} },
+    Health: { Status: container.health, FailingStreak: 0 },
     Mounts: [],
   };
 }
@@ -116,6 +117,7 @@ export function hostStatsJson(
     throttling_data: { periods: 0, throttled_periods: 0, throttled_time: 0 },
   });
   return {
+    os_type: 'linux',
     read: stats === undefined ? TIME_ZERO : formatTimeMs(stats.atMs),
     preread: before === undefined ? TIME_ZERO : formatTimeMs(before.atMs),
     pids_stats: { current: stats?.pids ?? 0, limit: stats?.pidsLimit },

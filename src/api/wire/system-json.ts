@@ -4,7 +4,7 @@ import type { HostFacts, LocalSwarm, SwarmEvent } from './records.ts';
 import { genericResourceJson } from './spec-parts.ts';
 import { formatTimeMs, formatTimeNs } from './time.ts';
 
-export const API_VERSION = '1.51';
+export const API_VERSION = '1.57';
 /** The newest API version that all releases of Shoal serve. Used between nodes, and for requests that name no version. */
 export const API_VERSION_COMMON = '1.45';
 export const API_VERSION_MIN = '1.24';

@@ -3,7 +3,7 @@ import { compareApiVersions, splitVersion } from '../../../src/api/core/version.
 
 t.test('splits the version off the path', async (t) => {
   t.same(splitVersion('/v1.45/nodes'), { version: '1.45', route: '/nodes' });
-  t.same(splitVersion('/v1.51/nodes'), { version: '1.51', route: '/nodes' });
+  t.same(splitVersion('/v1.57/nodes'), { version: '1.57', route: '/nodes' });
   t.same(splitVersion('/v1.24/nodes'), { version: '1.24', route: '/nodes' });
   for (const path of ['/nodes', '/volumes', '/v1.45', '/vx/nodes', '/v1.45x/nodes', '']) {
     t.same(splitVersion(path), { version: '1.45', route: path });
@@ -12,7 +12,7 @@ t.test('splits the version off the path', async (t) => {
 
 t.test("refuses unsupported versions with Docker's message", async (t) => {
   t.throws(() => splitVersion('/v1.99/info'), {
-    message: 'client version 1.99 is too new. Maximum supported API version is 1.51',
+    message: 'client version 1.99 is too new. Maximum supported API version is 1.57',
   });
   t.throws(() => splitVersion('/v1.9/info'), {
     message:

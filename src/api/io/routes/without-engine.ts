@@ -1,9 +1,17 @@
 import { BUILT_HOST } from '../../../model/images.ts';
+import { compareApiVersions } from '../../core/version.ts';
 import { apiNotFound, notSupported } from '../../wire/errors.ts';
 import { json, type Method, type Reply, type Route, type ServedRoute } from '../call.ts';
 
 const VERBS: readonly Method[] = ['POST', 'PUT', 'DELETE', 'GET', 'HEAD'];
-const USAGE = { LayersSize: 0, Images: [], Containers: [], Volumes: [], BuildCache: [] };
+const LEGACY_USAGE = { LayersSize: 0, Images: [], Containers: [], Volumes: [], BuildCache: [] };
+const USAGE = { ImageUsage: {}, ContainerUsage: {}, VolumeUsage: {}, BuildCacheUsage: {} };
+
+/** API 1.52 has the fields of both formats. */
+const usageOf = (version: string) => ({
+  ...(compareApiVersions(version, '1.53') < 0 && LEGACY_USAGE),
+  ...(compareApiVersions(version, '1.52') >= 0 && USAGE),
+});
 
 /**
  * Docker's routes for containers, images and volumes on a node without a container engine. Lists are empty
@@ -19,7 +27,7 @@ export function routesWithoutEngine(): ServedRoute[] {
         `cannot look up ${name} in its registry: this node has no container engine`,
       );
     }),
-    fixed('/system/df', USAGE, 'GET'),
+    route('GET', '/system/df', ({ version }) => json(usageOf(version))),
     fixed('/containers/prune', { ContainersDeleted: null, SpaceReclaimed: 0 }),
     fixed('/images/prune', { ImagesDeleted: null, SpaceReclaimed: 0 }),
     fixed('/volumes/prune', { VolumesDeleted: null, SpaceReclaimed: 0 }),
