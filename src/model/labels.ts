@@ -62,8 +62,6 @@ export type LabelScope =
 export interface Label<Value = unknown> {
   /** Where it has an effect. */
   readonly scopes: readonly LabelScope[];
-  /** Where an invalid value is refused. Elsewhere it gives a warning. */
-  readonly refusedOn?: readonly LabelScope[];
   /** Any value but the default takes published ports off the kernel path. */
   readonly needsProxy?: true;
   /** Shoal writes it, and users need not. */
@@ -83,69 +81,60 @@ export const LINK_PROFILES = ['lan', 'wan'] as const;
 
 const HOUR_MS = 3_600_000;
 
-const BALANCING = { scopes: ['service'] } as const;
-const STRICT = { scopes: ['service'], refusedOn: ['service'] } as const;
+const SERVICE = { scopes: ['service'] } as const;
 /** The eBPF programs enforce no limits. */
-const ACCESS = { ...STRICT, needsProxy: true } as const;
-/** About nodes that are cut off. */
-const OFFLINE = { refusedOn: ['service', 'swarm', 'secret'] } as const;
-const POLICY = {
-  scopes: ['service', 'network', 'swarm'],
-  refusedOn: ['service', 'network', 'swarm'],
-} as const;
+const ACCESS = { ...SERVICE, needsProxy: true } as const;
+const POLICY = { scopes: ['service', 'network', 'swarm'] } as const;
 /** Labels of the container, because a change must replace the tasks. */
-const DEVICE = {
-  scopes: ['container'],
-  refusedOn: ['container'],
-} as const;
-const ACME = { scopes: ['swarm'], refusedOn: ['swarm'] } as const;
+const DEVICE = { scopes: ['container'] } as const;
+const ACME = { scopes: ['swarm'] } as const;
 const INTERNAL = { isInternal: true, syntax: TEXT } as const;
 
 /** Every `shoal.*` label. `npm run docs` writes the manual's tables from it. */
 export const LABELS = {
   'shoal.balance': {
-    ...BALANCING,
+    ...SERVICE,
     syntax: oneOfSyntax(...BALANCE_METHODS),
     default: 'rr',
     help: 'balancing algorithm',
   },
   'shoal.balance.weights': {
-    ...BALANCING,
+    ...SERVICE,
     syntax: WEIGHTS,
     help: 'weight of each replica, 1 to 1,000; not for rr',
   },
   'shoal.affinity': {
-    ...BALANCING,
+    ...SERVICE,
     syntax: oneOfSyntax('client-ip', 'none'),
     default: 'none',
     help: 'session affinity (sticky sessions): a client keeps its task while the task is ready',
   },
   'shoal.affinity.lifetime': {
-    ...BALANCING,
+    ...SERVICE,
     syntax: duration(),
     default: '3h',
     help: "affinity timeout, counted from the client's last new flow",
   },
   'shoal.locality': {
-    ...BALANCING,
+    ...SERVICE,
     syntax: oneOfSyntax('prefer-local', 'any'),
     default: 'any',
     help: 'prefer tasks on the node that accepted the flow',
   },
   'shoal.locality.overflow': {
-    ...BALANCING,
+    ...SERVICE,
     syntax: countSyntax('a number of flows'),
     default: '0',
     help: 'number of open flows on a local task above which traffic spills over to other nodes',
   },
   'shoal.slow-start': {
-    ...BALANCING,
+    ...SERVICE,
     syntax: duration(),
     default: '0',
     help: "slow start: ramp-up time in which a new task's share rises from 10 % to 100 %; not for sh, maglev or affinity",
   },
   'shoal.drain': {
-    ...BALANCING,
+    ...SERVICE,
     syntax: duration('a duration up to 1m', 0, 60_000),
     // The default is enough for requests in progress; an update does not wait for long-lived connections.
     default: '5s',
@@ -153,7 +142,7 @@ export const LABELS = {
   },
   // `preserve`: as the source address if possible, otherwise as with `snat`, where the source is the accepting node.
   'shoal.client-address': {
-    ...BALANCING,
+    ...SERVICE,
     needsProxy: true,
     syntax: oneOfSyntax('preserve', 'snat', 'proxy-v1', 'proxy-v2'),
     default: 'preserve',
@@ -161,38 +150,38 @@ export const LABELS = {
   },
 
   'shoal.outlier': {
-    ...BALANCING,
+    ...SERVICE,
     syntax: oneOfSyntax('on', 'off'),
     default: 'on',
     help: 'outlier detection',
   },
   'shoal.outlier.failures': {
-    ...BALANCING,
+    ...SERVICE,
     syntax: countSyntax('a number of failures'),
     default: '5',
     help: 'outlier detection: consecutive failures that eject a task',
   },
   'shoal.outlier.slow': {
-    ...BALANCING,
+    ...SERVICE,
     // Lower factors would eject tasks for normal variation.
     syntax: orWord('off', 0, countSyntax('a factor from 2 to 1000', 2, 1000)),
     help: "eject a task (TCP) whose responses take this many times as long as the others'",
   },
   'shoal.outlier.ejection': {
-    ...BALANCING,
+    ...SERVICE,
     syntax: duration(),
     default: '10s',
     help: 'length of an ejection; doubles each time, up to 5 minutes',
   },
   'shoal.outlier.ceiling': {
-    ...BALANCING,
+    ...SERVICE,
     syntax: PERCENTAGE,
     default: '50%',
     help: 'maximum share of ready tasks that may be ejected or excluded at the same time',
   },
 
   'shoal.ready-timeout': {
-    ...BALANCING,
+    ...SERVICE,
     syntax: orWord(
       'off',
       0,
@@ -202,47 +191,47 @@ export const LABELS = {
     help: 'readiness timeout, after which an unready task fails; if unset, the task fails only when that helps the service; off disables all update heuristics',
   },
   'shoal.check': {
-    ...STRICT,
+    ...SERVICE,
     syntax: oneOfSyntax('tcp', 'http'),
     help: "active health check, run by the task's node",
   },
   'shoal.check.port': {
-    ...STRICT,
+    ...SERVICE,
     syntax: positive(65_535, 'a port number'),
     help: 'task port for the health check',
   },
   'shoal.check.path': {
-    ...STRICT,
+    ...SERVICE,
     syntax: HTTP_PATH,
     default: '/',
     help: 'path of the HTTP health check',
   },
   'shoal.check.status': {
-    ...STRICT,
+    ...SERVICE,
     syntax: HTTP_STATUSES,
     default: '200-399',
     help: 'HTTP status codes that count as a success',
   },
   'shoal.check.interval': {
-    ...STRICT,
+    ...SERVICE,
     syntax: duration('a duration from 100ms to 1h', 100, HOUR_MS),
     default: '5s',
     help: 'health check interval, ±10 %',
   },
   'shoal.check.timeout': {
-    ...STRICT,
+    ...SERVICE,
     syntax: duration('a duration from 10ms to 1m', 10, 60_000),
     default: '2s',
     help: 'health check timeout',
   },
   'shoal.check.fall': {
-    ...STRICT,
+    ...SERVICE,
     syntax: positive(100),
     default: '3',
     help: 'consecutive failures that exclude a task',
   },
   'shoal.check.rise': {
-    ...STRICT,
+    ...SERVICE,
     syntax: positive(100),
     default: '2',
     help: 'consecutive successes that re-admit a task',
@@ -255,24 +244,24 @@ export const LABELS = {
     help: 'IP allowlist: clients that may connect',
   },
   'shoal.bind': {
-    ...STRICT,
+    ...SERVICE,
     syntax: LISTEN_ADDRESSES,
     ifInvalid: { ranges: [], interfaces: new Set<string>() },
     help: 'node addresses to listen on',
   },
   'shoal.address': {
-    ...STRICT,
+    ...SERVICE,
     syntax: FLOATING_ADDRESSES,
     help: 'floating addresses at which the published ports listen',
   },
   'shoal.address.mode': {
-    ...STRICT,
+    ...SERVICE,
     syntax: oneOfSyntax(...ADDRESS_MODES),
     default: 'link',
     help: 'whether one node announces an address on its LAN, or all hold it for a routing daemon (BGP)',
   },
   'shoal.vip': {
-    ...STRICT,
+    ...SERVICE,
     syntax: FIXED_VIPS,
     help: 'fixed virtual IPs, at most one per network and address family',
   },
@@ -288,66 +277,64 @@ export const LABELS = {
   },
 
   'shoal.http.host': {
-    ...STRICT,
+    ...SERVICE,
     syntax: HOST_NAMES,
     help: 'hostnames that the HTTP proxy routes to the service',
   },
   'shoal.http.port': {
-    ...STRICT,
+    ...SERVICE,
     syntax: TASK_PORT,
     default: '80',
     help: 'port at which the tasks serve plain HTTP',
   },
   'shoal.http.protocol': {
-    ...STRICT,
+    ...SERVICE,
     syntax: TASK_PROTOCOL,
     default: 'http',
     help: 'protocol of the tasks; gRPC needs h2c',
   },
   'shoal.http.port-by-name': {
-    ...STRICT,
+    ...SERVICE,
     syntax: PORTS_BY_HOST,
     help: 'names that go to another port or protocol of the tasks',
   },
   'shoal.http.path': {
-    ...STRICT,
+    ...SERVICE,
     syntax: PATH_PREFIX,
     default: '/',
     help: 'path prefix: only requests for this path and those below it go to the service',
   },
   'shoal.http.redirect': {
-    ...STRICT,
+    ...SERVICE,
     syntax: REDIRECTS,
     help: 'additional names, which redirect to the first hostname or to the one after =',
   },
   'shoal.http.auth': {
-    ...STRICT,
+    ...SERVICE,
     syntax: SECRET_NAME,
     // No secret has this name, so the site is closed.
     ifInvalid: '?',
     help: 'secret with an htpasswd file for HTTP basic authentication',
   },
   'shoal.http.trusted-proxies': {
-    ...STRICT,
+    ...SERVICE,
     syntax: ADDRESS_RANGES,
     help: "trusted proxies, such as a CDN's, whose X-Forwarded-For identifies the client",
   },
   'shoal.http.certificate': {
-    ...STRICT,
+    ...SERVICE,
     syntax: CERTIFICATE_SOURCE,
     default: 'auto',
     help: "source of the hostnames' TLS certificate",
   },
   'shoal.http.proxy': {
-    ...STRICT,
+    ...SERVICE,
     syntax: BOOLEAN,
     default: 'false',
     help: 'marks a Caddy service as the HTTP proxy, which receives all routes and certificates',
   },
   'shoal.http.image': {
-    ...STRICT,
     scopes: ['swarm'],
-    refusedOn: ['swarm'],
     syntax: PROXY_IMAGE,
     help: 'image of the proxy that Shoal creates',
   },
@@ -391,9 +378,7 @@ export const LABELS = {
     help: 'inbound policy: who may connect to the tasks',
   },
   'shoal.reach': {
-    ...POLICY,
     scopes: ['service', 'swarm'],
-    refusedOn: ['service', 'swarm'],
     syntax: REACH_RULES,
     ifInvalid: [],
     help: 'egress policy: what the tasks may reach outside the overlay networks',
@@ -407,7 +392,6 @@ export const LABELS = {
 
   'shoal.routes': {
     scopes: ['network'],
-    refusedOn: ['network'],
     syntax: NETWORK_ROUTES,
     help: 'prefixes that the network reaches through gateway nodes',
   },
@@ -447,24 +431,24 @@ export const LABELS = {
   },
 
   'shoal.schedule': {
-    ...STRICT,
+    ...SERVICE,
     syntax: CRON_PATTERN,
     help: 'cron schedule of a job',
   },
   'shoal.schedule.timezone': {
-    ...STRICT,
+    ...SERVICE,
     syntax: TIME_ZONE,
     default: 'UTC',
     help: 'time zone of the schedule',
   },
   'shoal.schedule.overlap': {
-    ...STRICT,
+    ...SERVICE,
     syntax: oneOfSyntax('wait', 'skip', 'replace'),
     default: 'wait',
     help: 'what happens if a run is due while the previous one is still running',
   },
   'shoal.schedule.deadline': {
-    ...STRICT,
+    ...SERVICE,
     // A shorter deadline would skip runs that the leader handles in time.
     syntax: orWord('none', Infinity, duration('a duration from 1s, such as 30m', 1_000)),
     default: 'none',
@@ -479,42 +463,42 @@ export const LABELS = {
     help: 'placement strategy for new tasks',
   },
   'shoal.volumes': {
-    ...STRICT,
+    ...SERVICE,
     syntax: anyCase(oneOfSyntax('pinned', 'free')),
     help: 'free lets replicas move without their data; pinned holds them on their nodes whatever they mount, and tolerates no second writer',
   },
   'shoal.volumes.shared-with': {
-    ...STRICT,
+    ...SERVICE,
     syntax: NAMES,
     help: 'services and containers that may write to its volumes while it runs',
   },
   'shoal.backup.dump': {
-    ...STRICT,
+    ...SERVICE,
     syntax: SHELL_COMMAND,
     help: 'command that writes a backup to standard output, instead of copying the volumes',
   },
   'shoal.backup.restore': {
-    ...STRICT,
+    ...SERVICE,
     syntax: SHELL_COMMAND,
     help: 'command that loads a dump from standard input',
   },
   'shoal.backup.files': {
-    ...STRICT,
+    ...SERVICE,
     syntax: MOUNT_TARGETS,
     help: 'mounts, or paths within them, that backups copy as files in addition to the dump',
   },
   'shoal.backup.in-place': {
-    ...STRICT,
+    ...SERVICE,
     syntax: MOUNT_TARGETS,
     help: 'mounts that backups read while they change, without a temporary copy; not for databases',
   },
   'shoal.backup.exclude': {
-    ...STRICT,
+    ...SERVICE,
     syntax: MOUNT_TARGETS,
     help: 'mounts that backups do not copy',
   },
   'shoal.docker-socket': {
-    ...STRICT,
+    ...SERVICE,
     syntax: oneOfSyntax('viewer', 'deployer', 'agent', 'engine'),
     default: 'agent',
     help: 'the role or the API that tasks get if they mount /var/run/docker.sock; a read-only mount implies viewer',
@@ -526,7 +510,6 @@ export const LABELS = {
   },
   'shoal.untrusted': {
     scopes: ['node'],
-    refusedOn: ['node'],
     syntax: BOOLEAN,
     help: 'limits a worker to the tasks, keys and backups of the services that are explicitly placed on it',
   },
@@ -537,7 +520,6 @@ export const LABELS = {
   },
   'shoal.preferred-uplink': {
     scopes: ['node'],
-    refusedOn: ['node'],
     syntax: {
       wanted: 'the name of an interface, such as wwan0',
       parse: (text) => (isUplinkName(text) ? text : undefined),
@@ -546,7 +528,6 @@ export const LABELS = {
   },
   'shoal.restart-grace': {
     scopes: ['node', 'agent'],
-    refusedOn: ['node', 'agent'],
     // Gossip forgets a member after a day.
     syntax: duration('a duration from 0 to 24h, such as 90s or 10m', 0, 24 * HOUR_MS),
     default: '60s',
@@ -554,13 +535,12 @@ export const LABELS = {
   },
 
   'shoal.cluster': {
-    ...STRICT,
+    ...SERVICE,
     syntax: CLUSTER_SYNTAX,
     help: 'the cluster whose members its replicas are; they update in turn and keep their majority',
   },
   'shoal.site': {
     scopes: ['service', 'network'],
-    refusedOn: ['service', 'network'],
     syntax: SITE_SYNTAX,
     help: 'the site that owns it; only its nodes run the tasks and publish the ports',
   },
@@ -583,7 +563,6 @@ export const LABELS = {
   },
 
   'shoal.replace-after': {
-    ...OFFLINE,
     scopes: ['service', 'swarm'],
     // Timers cannot be longer than 24 days.
     syntax: orWord(
@@ -595,7 +574,6 @@ export const LABELS = {
     help: 'time that a node may be unreachable before its tasks are replaced; single writers wait unless it is set',
   },
   'shoal.on-return': {
-    ...OFFLINE,
     scopes: ['service', 'swarm'],
     syntax: oneOfSyntax('keep-replacement', 'keep-original'),
     default: 'keep-replacement',
@@ -603,20 +581,18 @@ export const LABELS = {
     help: 'which task of a replica remains if both run when the node returns',
   },
   'shoal.egress': {
-    ...STRICT,
+    ...SERVICE,
     syntax: oneOfSyntax('host', 'failover'),
     default: 'host',
     help: "whether the tasks' internet traffic and DNS take the host's route, or follow the node's active uplink",
   },
   'shoal.secret-storage': {
-    ...OFFLINE,
     scopes: ['secret', 'swarm'],
     syntax: oneOfSyntax('memory', 'disk'),
     ifInvalid: 'memory',
     help: 'where nodes keep a secret',
   },
   'shoal.reserved-subnets': {
-    ...OFFLINE,
     scopes: ['swarm'],
     syntax: IPV4_SUBNETS,
     help: 'subnets that new networks and the egress bridge avoid',
@@ -666,7 +642,7 @@ export const LABELS = {
   },
   'shoal.stack.after': {
     ...INTERNAL,
-    ...STRICT,
+    ...SERVICE,
     syntax: PREREQUISITES,
     help: "the depends_on of a fleet's service, which the leader enforces for sites that were offline",
   },
