@@ -59,10 +59,6 @@ const portLimit: Need = (spec) =>
 const policy: Need = ({ labels, task }) =>
   usesHostNetwork(task) && readLabel('shoal.policy', labels) !== 'off' && ON_HOST;
 
-const outlierDetection: Need = ({ labels }) =>
-  readLabel('shoal.outlier', labels) === 'off' &&
-  idle('has no effect with shoal.outlier=off: remove one of the two');
-
 /** Returns the target of the mount that a path probably means. */
 function findMeantTarget(spec: ServiceSpec, path: string): string | undefined {
   const mounts = listMounts(spec);
@@ -157,11 +153,6 @@ const NEEDS: { readonly [Name in LabelName]?: Need } = {
     idle('has no effect on the algorithm rr: set shoal.balance=wrr'),
   'shoal.affinity.lifetime': label('shoal.affinity', 'client-ip'),
   'shoal.locality.overflow': label('shoal.locality', 'prefer-local'),
-  'shoal.slow-start': ({ labels }) =>
-    (['sh', 'maglev'].includes(readLabel('shoal.balance', labels)) ||
-      readLabel('shoal.affinity', labels) !== 'none') &&
-    idle('has no effect with sh, maglev or affinity: remove it'),
-  ...forEach(['shoal.outlier.failures', 'shoal.outlier.slow'], outlierDetection),
 
   'shoal.check'(spec) {
     const kind = readLabel('shoal.check', spec.labels);

@@ -56,7 +56,7 @@ services:
     ulimits: {nofile: 65536, memlock: -1}
     sysctls: {net.core.somaxconn: 1024}
     networks: [back]
-    deploy: {labels: {shoal.volumes: pinned, shoal.backup.dump: pg_dumpall, shoal.backup.restore: psql, shoal.backup.files: /uploads, shoal.accept: 'web:5432', shoal.reach: none}}
+    deploy: {labels: {shoal.volumes: pinned, shoal.backup.dump: pg_dumpall, shoal.backup.restore: psql, shoal.backup.files: /slot, shoal.accept: 'web:5432', shoal.reach: none}}
 networks:
   back: {internal: true, attachable: true, driver_opts: {encrypted: ''}, ipam: {config: [{subnet: 172.28.0.0/16}]}}
 volumes:

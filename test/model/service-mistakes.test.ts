@@ -41,7 +41,6 @@ const SCHEDULED = having({ 'shoal.schedule': '@daily' }, { isJob: true });
 const DATA: Parts = { mounts: [{ type: 'volume', source: 'db', target: '/data' }] };
 const SOCKET: Parts = { mounts: [bind('/var/run/docker.sock')] };
 const ON_HOST: Parts = { network: 'host' };
-const NO_OUTLIERS = having({ 'shoal.outlier': 'off' });
 
 /** A value other than the default, a service on which it has an effect, and services on which it has none. */
 type Row = readonly [value: string, effective?: Parts, ...ineffective: Parts[]];
@@ -53,17 +52,12 @@ const ROWS: { readonly [Name in LabelName]?: Row } = {
   'shoal.affinity.lifetime': ['1h', having({ 'shoal.affinity': 'client-ip' }), {}],
   'shoal.locality': ['prefer-local'],
   'shoal.locality.overflow': ['5', having({ 'shoal.locality': 'prefer-local' }), {}],
-  'shoal.slow-start': [
-    '1m',
-    {},
-    having({ 'shoal.balance': 'maglev' }),
-    having({ 'shoal.affinity': 'client-ip' }),
-  ],
+  'shoal.slow-start': ['1m'],
   'shoal.drain': ['1s'],
   'shoal.client-address': ['proxy-v2', PORT, {}, { port: 'host' }],
   'shoal.outlier': ['off'],
-  'shoal.outlier.failures': ['2', {}, NO_OUTLIERS],
-  'shoal.outlier.slow': ['3', {}, NO_OUTLIERS],
+  'shoal.outlier.failures': ['2'],
+  'shoal.outlier.slow': ['3'],
   'shoal.outlier.ejection': ['1m'],
   'shoal.outlier.ceiling': ['10%'],
   'shoal.ready-timeout': ['10m'],
