@@ -1,10 +1,18 @@
-import { getNodeValue, type ParseError, parseTree, printParseErrorCode } from 'jsonc-parser';
+import {
+  getNodeValue,
+  type Node,
+  type ParseError,
+  parseTree,
+  printParseErrorCode,
+} from 'jsonc-parser';
 import { attempt } from './attempt.ts';
 import { decodeText } from './text-encoding.ts';
 
 /** The value is `undefined` if the file has only white space and comments. The caller adds the file's name to an error. */
 export type EditedJson =
   { readonly value: unknown } | { readonly error: string; readonly line?: number };
+
+const KEY_CHARS_SHOWN_MAX = 80;
 
 const CAUSES: Record<ReturnType<typeof printParseErrorCode>, string> = {
   InvalidSymbol: 'unexpected text: put strings in double quotes, and begin comments with //',
@@ -38,11 +46,26 @@ function parse(text: string): EditedJson {
   const errors: ParseError[] = [];
   const tree = parseTree(text, errors, { allowTrailingComma: true, allowEmptyContent: true });
   const [first] = errors;
+  const lineOf = ({ offset }: Node | ParseError) => text.slice(0, offset).split(/\r\n?|\n/).length;
   if (first !== undefined)
-    return {
-      error: CAUSES[printParseErrorCode(first.error)],
-      line: text.slice(0, first.offset).split(/\r\n?|\n/).length,
-    };
+    return { error: CAUSES[printParseErrorCode(first.error)], line: lineOf(first) };
+  const repeated = tree && findRepeatedKey(tree);
+  if (repeated !== undefined) {
+    const key = JSON.stringify(String(repeated.value).slice(0, KEY_CHARS_SHOWN_MAX));
+    return { error: `duplicate key ${key}: remove one of them`, line: lineOf(repeated) };
+  }
   // The library's own `parse` would let a key `__proto__` set the prototype. The tree's objects have none until cloned.
   return { value: tree && structuredClone(getNodeValue(tree)) };
+}
+
+function findRepeatedKey({ children = [] }: Node): Node | undefined {
+  const names = new Set<unknown>();
+  for (const child of children) {
+    const key = child.type === 'property' ? child.children?.[0] : undefined;
+    if (key !== undefined && names.has(key.value)) return key;
+    if (key !== undefined) names.add(key.value);
+    const inner = findRepeatedKey(child);
+    if (inner !== undefined) return inner;
+  }
+  return undefined;
 }
