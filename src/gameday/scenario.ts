@@ -6,6 +6,7 @@ import { printable } from '../base/printable.ts';
 import { Budget } from '../cli/compose/budget.ts';
 import { located } from '../cli/compose/locations.ts';
 import { nameOfFile, readYamlFile } from '../cli/compose/yaml-file.ts';
+import type { KeyPath } from '../cli/compose/yaml-tree.ts';
 import { specError, usage } from '../cli/error.ts';
 import {
   PLACEHOLDER,
@@ -30,6 +31,8 @@ const SHIPPED_FOLDER = join(packageRoot(), 'packaging/gameday');
 const DEFAULT_NODES = 3;
 const SETUP_DEFAULTS = { must: 'succeed', timeout: '30s', within: '2m' } as const;
 const BUILT_IN_VARIABLES = ['node', 'holder', 'value'];
+/** Below these keys, `007` or `1.10` keeps its spelling. */
+const TEXT_KEYS = new Set<unknown>(['variables', 'headers', 'run', 'body', 'name']);
 
 /** Plain data, so that it can be sent to the process that runs it in a lab. */
 export type Scenario = ReturnType<typeof parseScenario> & {
@@ -61,7 +64,8 @@ export function scenarioPath(reference: string): string {
 /** @throws CliError CLI_SPEC with file and line. */
 export function readScenario(path: string, overrides: Overrides = {}): Scenario {
   const warn = (message: string) => console.error(`warning: ${message}`);
-  const reading = { budget: new Budget(), warn, verbatimKeys: ['variables', 'headers', 'run'] };
+  const isText = (keys: KeyPath) => keys.some((key) => TEXT_KEYS.has(key));
+  const reading = { budget: new Budget(), warn, isText };
   const { tree, locations } = readYamlFile(path, reading, 'steps');
   return located(locations, () => {
     const scenario = parseScenario(tree, nameOfFile(path), overrides);

@@ -785,7 +785,7 @@ t.test('finds compose files as compose does', async (t) => {
   const find = (folder: string, env = {}) =>
     findComposeFiles(join(root, folder), { env, warn: (text) => warnings.push(text) });
   t.strictSame(find('deep/er'), ['../../docker-compose.yml']);
-  t.strictSame(find('both'), ['compose.yaml', 'compose.override.yml']);
+  t.strictSame(find('both'), ['compose.yaml']);
   t.strictSame(warnings, ['compose.yaml and compose.yml exist: using compose.yaml']);
   t.strictSame(find('listed'), ['a.yml', 'b.yml']);
   t.strictSame(find('listed', { COMPOSE_FILE: 'c;d', COMPOSE_PATH_SEPARATOR: ';' }), ['c', 'd']);

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path';
 import { splitPair } from '../../base/split-pair.ts';
-import { specError } from '../error.ts';
+import { type CliError, specError } from '../error.ts';
 import type { Budget } from './budget.ts';
 import {
   escapeDollars,
@@ -20,6 +20,8 @@ const ENV_BYTES_MAX = 1 << 20;
 export interface EnvFileReading {
   readonly budget: Budget;
   readonly warn: Warn;
+  /** The values of files that are already read, by path. Reading `A=$A,b` again would append twice. */
+  readonly knownEnvFiles?: ReadonlyMap<string, ReadonlyMap<string, string>> | undefined;
 }
 
 /** Variables for interpolation: those of `outer`, else those of `paths`, by default `.env` in `folder`. */
@@ -30,9 +32,15 @@ export function readVariables(
   reading: EnvFileReading,
 ): Variables {
   const values = new Map<string, string>();
+  // Other programs often share a `.env`, so only a variable that is used must have one value.
+  const conflicts = new Map<string, CliError>();
   for (const path of paths ?? [resolve(folder, '.env')])
-    addEnvFile(values, { path, required: paths !== undefined }, outer, reading);
-  return (name) => outer(name) ?? values.get(name);
+    addEnvFile(values, { path, required: paths !== undefined }, outer, reading, conflicts);
+  return (name) => {
+    const given = outer(name);
+    if (given === undefined && conflicts.has(name)) throw conflicts.get(name);
+    return given ?? values.get(name);
+  };
 }
 
 /** Variables of a service's `env_file`, overridden by its `environment`; `null` for a bare name that is not set. */
@@ -50,6 +58,12 @@ export function readEnvironment(
       if (file.format === 'raw') {
         for (const [name, value] of parseRaw(readSpending(file, budget), file.path, shell))
           values.set(name, value);
+        continue;
+      }
+      const known = reading.knownEnvFiles?.get(file.path);
+      if (known !== undefined) {
+        budget.spend(where, known.size, 0);
+        for (const [name, value] of known) values.set(name, value);
         continue;
       }
       const [differs] = addEnvFile(values, file, outer, reading);
@@ -95,44 +109,70 @@ interface EnvFile {
 }
 
 /**
- * Adds the variables of a file to `values`. References are looked up in `outer`, then in earlier lines and files.
+ * Reads an env file whose values take precedence over `fallback`, also where the file itself uses them.
  *
- * @returns Names for which `docker stack deploy` reads another value.
+ * @param fallback Gets the values of the earlier lines, on which its result may depend.
  */
-/** Reads an env file whose values take precedence over `fallback`, also where the file itself uses them. */
 export function readEnvValues(
   path: string,
-  fallback: Variables,
+  fallback: (name: string, earlier: ReadonlyMap<string, string>) => string | undefined,
   reading: EnvFileReading,
 ): ReadonlyMap<string, string> {
   const values = new Map<string, string>();
-  const outer: Variables = (name) => values.get(name) ?? fallback(name);
-  addEnvFile(values, { path, required: true }, outer, reading);
+  addEnvFile(values, { path, required: true }, (name) => fallback(name, values), reading);
   return values;
 }
 
+/**
+ * Adds the variables of a file to `values`. References are looked up in `outer`, then in earlier lines and files.
+ *
+ * @param conflicts Collects the errors about variables that the file sets twice. Without it, they are thrown.
+ * @returns Names for which `docker stack deploy` reads another value.
+ */
 function addEnvFile(
   values: Map<string, string>,
   file: EnvFile,
   outer: Variables,
   { budget, warn }: EnvFileReading,
+  conflicts?: Map<string, CliError>,
 ): readonly string[] {
   const source = inputName(file.path);
   const shell = metered(outer, budget, source);
   const variables = metered((name) => outer(name) ?? values.get(name), budget, source);
   const differing: string[] = [];
+  const own = new Map<string, string>();
   for (const entry of parseEnvFile(readSpending(file, budget), source, warn)) {
     const { name, template, literal, where } = entry;
-    const value =
-      template === undefined ? shell(name) : interpolate(template, variables, where, warn);
+    // A bare name, or a value such as `$PATH:/opt`, overrides an earlier line on purpose.
+    let isDerived = template === undefined;
+    const lookUp: Variables = (other) => {
+      isDerived ||= other === name;
+      return variables(other);
+    };
+    const value = template === undefined ? shell(name) : interpolate(template, lookUp, where);
     if (value === undefined) continue;
     if (value.length > ENV_BYTES_MAX)
       throw specError(where, `the value of ${name} is longer than ${ENV_BYTES_MAX} characters`);
+    if (!own.has(name)) conflicts?.delete(name);
+    else if (!isDerived && losesValue(own.get(name), value)) {
+      if (conflicts === undefined) throw setTwice(where, name);
+      conflicts.getOrInsertComputed(name, () => setTwice(where, name));
+    }
+    own.set(name, value);
     values.set(name, value);
     if (template !== undefined && value !== literal) differing.push(name);
   }
   return differing;
 }
+
+/** A line may repeat a value, or fill in one that a template has left empty. */
+const losesValue = (earlier: string | undefined, later: string) => !!earlier && earlier !== later;
+
+const setTwice = (where: string, name: string) =>
+  specError(
+    where,
+    `${name} is set twice, with different values: remove one of them, or move the later one to a second file`,
+  );
 
 /** With `format: raw` the text after `=` is the value, as `docker run --env-file` reads it. */
 export function readRawEnvFile(
@@ -155,6 +195,8 @@ function parseRaw(source: string, path: string, outer: Variables): ReadonlyMap<s
         `${path}:${at + 1}`,
         `'${name}' is not a variable name: write NAME=VALUE, without spaces in the name`,
       );
+    if (given !== undefined && losesValue(values.get(name), given))
+      throw setTwice(`${path}:${at + 1}`, name);
     if (value !== undefined) values.set(name, value);
   }
   return values;

@@ -1,4 +1,4 @@
-/** Reports the variables that make an image reference invalid, such as an unset `TAG` in `web:${TAG}`. */
+/** Reports the variables that make an image reference invalid, such as an empty `TAG` in `web:${TAG}`. */
 import { isImageReference } from '../../model/image-reference.ts';
 import { specError } from '../error.ts';
 import type { Variables } from './interpolate.ts';

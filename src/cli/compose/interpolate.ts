@@ -1,8 +1,8 @@
 import { specError } from '../error.ts';
 import type { Budget } from './budget.ts';
+import { assertAllSet, hasUnset, placeholderOf, restoreReferences } from './unset.ts';
 
-/** @param unset The variable's name, if the warning is about one that is not set. */
-export type Warn = (message: string, unset?: string) => void;
+export type Warn = (message: string) => void;
 
 /** Looks up a variable; `undefined` if it is not set. */
 export type Variables = (name: string) => string | undefined;
@@ -21,6 +21,15 @@ export function metered(variables: Variables, budget: Budget, where: string): Va
   };
 }
 
+/** For values that are used as they are: a lookup fails if an env file has derived the value from an unset variable. */
+export function resolved(variables: Variables): Variables {
+  return (name) => {
+    const value = variables(name);
+    assertAllSet(value, name);
+    return value;
+  };
+}
+
 export const escapeDollars = (text: string): string => text.replaceAll('$', '$$$$');
 
 /** Whether the dollar signs of a text are part of a password or its hash, and not variables. */
@@ -32,20 +41,18 @@ export function hasLiteralDollars(text: string): boolean {
 /**
  * Interpolates variables as in the compose specification: `$NAME`, `${NAME}`, `${NAME:-default}`, `${NAME-default}`,
  * `${NAME:?error}`, `${NAME?error}`, `${NAME:+other}`, `${NAME+other}`; `$$` is a dollar sign, and so is a `$` that starts
- * no variable. Defaults may contain variables.
+ * no variable. Defaults may contain variables. An unset variable leaves a placeholder for `assertAllSet`.
  *
  * @param where Path in the file, for messages.
- * @param warn Called for variables that are not set; they become empty.
  * @throws CliError CLI_SPEC for a malformed reference, or a missing variable with `?`.
  */
-export function interpolate(text: string, variables: Variables, where: string, warn: Warn): string {
-  return interpolateUntil(text, { variables, where, warn }, 0).value;
+export function interpolate(text: string, variables: Variables, where: string): string {
+  return interpolateUntil(text, { variables, where }, 0).value;
 }
 
 interface Context {
   readonly variables: Variables;
   readonly where: string;
-  readonly warn: Warn;
 }
 
 /** Interpolates up to the end of the text, or, if nested, to the closing brace. */
@@ -81,10 +88,8 @@ function plain(text: string, context: Context): Interpolated {
   return { value: name ? valueOfVariable(name, context) : '$', rest: text.slice(1 + name.length) };
 }
 
-function valueOfVariable(name: string, { variables, warn }: Context): string {
-  const value = variables(name);
-  if (value === undefined) warn(`variable ${name} is not set: using an empty string`, name);
-  return value ?? '';
+function valueOfVariable(name: string, { variables }: Context): string {
+  return variables(name) ?? placeholderOf(name);
 }
 
 function braced(text: string, context: Context, depth: number): Interpolated {
@@ -107,8 +112,10 @@ function braced(text: string, context: Context, depth: number): Interpolated {
   if (!alternative.rest.startsWith('}'))
     throw specError(context.where, `missing '}' after '\${${name}'`);
   const rest = alternative.rest.slice(1);
+  // Whether the value is empty depends on a variable that is not set.
+  if (operator === ':+' && hasUnset(value)) return { value: value ?? '', rest };
   if (isUsed && operator.endsWith('?')) {
-    const hint = alternative.value === '' ? '' : `: ${alternative.value}`;
+    const hint = alternative.value === '' ? '' : `: ${restoreReferences(alternative.value)}`;
     throw specError(context.where, `required variable ${name} is missing a value${hint}`);
   }
   return { value: isUsed ? alternative.value : (value ?? ''), rest };
@@ -122,20 +129,15 @@ function alternativeOf(text: string, context: Context, depth: number): Interpola
 }
 
 /** Interpolates all strings in a YAML tree except keys. */
-export function interpolateTree(
-  tree: unknown,
-  variables: Variables,
-  warn: Warn,
-  where = '',
-): unknown {
-  if (typeof tree === 'string') return interpolate(tree, variables, where, warn);
+export function interpolateTree(tree: unknown, variables: Variables, where = ''): unknown {
+  if (typeof tree === 'string') return interpolate(tree, variables, where);
   if (Array.isArray(tree))
-    return tree.map((one, at) => interpolateTree(one, variables, warn, `${where}[${at}]`));
+    return tree.map((one, at) => interpolateTree(one, variables, `${where}[${at}]`));
   if (typeof tree !== 'object' || tree === null) return tree;
   return Object.fromEntries(
     Object.entries(tree).map(([key, one]) => [
       key,
-      interpolateTree(one, variables, warn, where === '' ? key : `${where}.${key}`),
+      interpolateTree(one, variables, where === '' ? key : `${where}.${key}`),
     ]),
   );
 }

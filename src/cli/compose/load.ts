@@ -1,22 +1,27 @@
 import { homedir } from 'node:os';
 import { basename, dirname, resolve } from 'node:path';
 import { stringify } from 'yaml';
+import { CliError } from '../error.ts';
+import type { Overlay } from './absolute-paths.ts';
 import { Budget } from './budget.ts';
 import { isBuilt, readBuild } from './build.ts';
 import { convertStack, type Stack } from './convert.ts';
-import { readEnvironment, readLabels } from './env-file.ts';
+import { isEnabled, withoutExtensions, withoutIgnored, withoutUnneeded } from './deployed.ts';
+import { type EnvFileReading, readEnvironment, readLabels } from './env-file.ts';
 import { assertCompleteImages, type IncompleteImage } from './image-variables.ts';
-import { escapeDollars, metered, type Variables, type Warn } from './interpolate.ts';
+import { escapeDollars, metered, resolved, type Variables, type Warn } from './interpolate.ts';
 import { type Locator, located } from './locations.ts';
+import { entriesOf, isTree, type Tree } from './merge.ts';
 import { type ComposeFile, type ComposeService, checkCompose } from './model.ts';
 import { Project } from './project.ts';
 import { readProjectVariables, type VariableSources } from './project-variables.ts';
+import { assertAllSet, restoreReferences } from './unset.ts';
 import { nameOfFile } from './yaml-file.ts';
 
 const PROJECT_VARIABLE = 'COMPOSE_PROJECT_NAME';
 const WARNINGS_MAX = 1_000;
 
-export interface LoadOptions extends VariableSources {
+export interface LoadOptions extends VariableSources, Pick<EnvFileReading, 'knownEnvFiles'> {
   /** `-` is standard input. Later files override earlier ones. */
   readonly paths: readonly string[];
   /** Without `-c`: the working directory, whose `.env` takes precedence over the one next to the first file. */
@@ -27,12 +32,17 @@ export interface LoadOptions extends VariableSources {
   readonly buildsAll?: boolean | undefined;
   /** Name of the stack, if it is known: the default of `COMPOSE_PROJECT_NAME`. */
   readonly stack?: string | undefined;
+  readonly overlay?: Overlay;
+  /** Says how to set a variable that is missing. */
+  readonly adviseOn?: (name: string) => string;
   readonly warn: Warn;
 }
 
 /** A compose file after include, extends, merging, interpolation and validation, with env files in `environment`. */
 export interface LoadedCompose {
   readonly file: ComposeFile;
+  /** The merged files, unchecked, with the services of all profiles. */
+  readonly merged: Tree;
   /** Base of relative paths. */
   readonly folder: string;
   /** The variables of a secret or config, by its path in the file: an included file has its own. */
@@ -48,7 +58,7 @@ export function loadCompose(options: LoadOptions): LoadedCompose {
   const [first = '-'] = paths;
   const folder = first === '-' ? process.cwd() : dirname(resolve(first));
   const warn = withoutRepeats(options.warn);
-  const reading = { budget: new Budget(), warn };
+  const reading = { budget: new Budget(), warn, knownEnvFiles: options.knownEnvFiles };
   const given = readProjectVariables([discoveredFrom ?? folder, folder], options, reading);
   let projectName = options.stack;
   const variables: Variables = (name) => {
@@ -68,27 +78,74 @@ export function loadCompose(options: LoadOptions): LoadedCompose {
     variables,
     skipInterpolation,
     incompleteImages,
+    overlay: options.overlay ?? (() => undefined),
   });
-  const { tree, locations } = project.load(paths);
+  const { tree: merged, locations } = project.load(paths);
   return located(locations, () => {
-    const checked = withProfiles(checkCompose(tree), options.profiles ?? profilesOf(variables));
-    const services = Object.entries(checked.services).map(([name, service]) => {
-      if (skipInterpolation) return [name, service] as const;
-      const where = `services.${name}`;
-      const environment = readEnvironment(service, where, project.variablesOf(where), reading);
-      const labels = readLabels(service, where, reading);
-      const { env_file: _, label_file: __, ...rest } = service;
-      const ofBuild = metered(project.variablesOf(where), reading.budget, where);
-      const built = isBuilt(service, buildsAll) && {
-        build: readBuild(service.build, `${where}.build`, ofBuild),
-      };
-      return [name, { ...rest, ...built, environment, labels }] as const;
-    });
-    const file = { ...checked, services: Object.fromEntries(services) };
-    const variablesOf = (where: string) => project.variablesOf(where);
+    const active = new Set(options.profiles ?? profilesOf(variables));
+    const tree = withoutUnneeded(merged, active);
+    let file: ComposeFile;
+    let consumed: unknown;
+    try {
+      const all = checkCompose(tree);
+      const checked = withProfiles(all, active);
+      consumed = listConsumedKeys(all);
+      file = skipInterpolation ? checked : withEnvFiles(checked, project, buildsAll, reading);
+    } catch (error) {
+      // An unset variable also makes a number invalid, or a file missing.
+      if (error instanceof CliError)
+        assertAllSet(withoutExtensions(withoutIgnored(tree, buildsAll)), '', options.adviseOn);
+      throw error;
+    }
     new Budget().spendOn(nameOfFile(first), file);
-    return { file, folder, variablesOf, locations, buildsAll, incompleteImages };
+    const deployed = withoutIgnored(file, buildsAll);
+    assertAllSet(withBlobVariables(deployed, project), '', options.adviseOn);
+    assertAllSet(consumed, 'services', options.adviseOn);
+    const variablesOf = (where: string) => resolved(project.variablesOf(where));
+    return { file, merged, folder, variablesOf, locations, buildsAll, incompleteImages };
   });
+}
+
+/** These keys are not in the result, so an unset variable would silently omit an optional file or select a profile. */
+const listConsumedKeys = ({ services }: ComposeFile) =>
+  Object.fromEntries(
+    Object.entries(services).map(([name, { env_file, profiles }]) => [
+      name,
+      { env_file, profiles },
+    ]),
+  );
+
+/** Reads each service's env and label files, and gives its bare names their values. */
+function withEnvFiles(
+  file: ComposeFile,
+  project: Project,
+  buildsAll: boolean,
+  reading: EnvFileReading,
+): ComposeFile {
+  const services = Object.entries(file.services).map(([name, service]) => {
+    const where = `services.${name}`;
+    const environment = readEnvironment(service, where, project.variablesOf(where), reading);
+    const labels = readLabels(service, where, reading);
+    const { env_file: _, label_file: __, ...rest } = service;
+    const ofBuild = metered(project.variablesOf(where), reading.budget, where);
+    const built = isBuilt(service, buildsAll) && {
+      build: readBuild(service.build, `${where}.build`, ofBuild),
+    };
+    return [name, { ...rest, ...built, environment, labels }] as const;
+  });
+  return { ...file, services: Object.fromEntries(services) };
+}
+
+/** Adds the value of each secret's and config's `environment`, which an env file may derive from an unset variable. */
+function withBlobVariables(tree: Tree, project: Project): Tree {
+  const sections = ['secrets', 'configs'].map((kind) => {
+    const blobs = entriesOf(tree[kind]).map(([key, blob]) => {
+      if (!isTree(blob) || typeof blob['environment'] !== 'string') return [key, blob];
+      return [key, { ...blob, value: project.variablesOf(`${kind}.${key}`)(blob['environment']) }];
+    });
+    return [kind, Object.fromEntries(blobs)];
+  });
+  return { ...tree, ...Object.fromEntries(sections) };
 }
 
 /** Returns the file as if these services had `pull_policy: build`. */
@@ -98,8 +155,11 @@ export function withBuilds(loaded: LoadedCompose, names: readonly string[]): Loa
   for (const name of names) {
     const where = `services.${name}`;
     const variables = metered(loaded.variablesOf(where), budget, where);
-    const read = () => readBuild(services[name]?.build, `${where}.build`, variables);
-    const build = located(loaded.locations, read);
+    const build = located(loaded.locations, () => {
+      const { platform, build: given } = services[name] ?? {};
+      assertAllSet({ platform, build: given }, where);
+      return readBuild(given, `${where}.build`, variables);
+    });
     services[name] = { ...services[name], build, pull_policy: 'build' } as ComposeService;
   }
   return { ...loaded, file: { ...loaded.file, services } };
@@ -115,10 +175,10 @@ const normalProjectName = (name: string) =>
 /** Passes each warning on once, up to a limit. */
 export function withoutRepeats(warn: Warn): Warn {
   const shown = new Set<string>();
-  return (message, unset) => {
+  return (message) => {
     if (shown.size > WARNINGS_MAX || shown.has(message)) return;
     shown.add(message);
-    warn(shown.size > WARNINGS_MAX ? 'further warnings are not shown' : message, unset);
+    warn(shown.size > WARNINGS_MAX ? 'further warnings are not shown' : message);
   };
 }
 
@@ -137,22 +197,23 @@ export function formatCompose(file: ComposeFile, isInterpolated: boolean): strin
   const json = JSON.stringify(file, (_key, value) =>
     isInterpolated && typeof value === 'string' ? escapeDollars(value) : value,
   );
-  return stringify(JSON.parse(json), { compat: 'yaml-1.1', blockQuote: false, lineWidth: 0 });
+  // An ignored key, such as the `build` of a service that is pulled, may lack a variable.
+  return stringify(JSON.parse(restoreReferences(json)), {
+    compat: 'yaml-1.1',
+    blockQuote: false,
+    lineWidth: 0,
+  });
 }
 
 const profilesOf = (variables: Variables) =>
-  variables('COMPOSE_PROFILES')
+  resolved(variables)('COMPOSE_PROFILES')
     ?.split(',')
     .flatMap((one) => one.trim() || []) ?? [];
 
 /** Drops services whose profiles are not active. */
-function withProfiles(file: ComposeFile, names: readonly string[]): ComposeFile {
-  const active = new Set(names);
+function withProfiles(file: ComposeFile, active: ReadonlySet<string>): ComposeFile {
   const services = Object.entries(file.services)
-    .filter(
-      ([, { profiles = [] }]) =>
-        profiles.length === 0 || active.has('*') || profiles.some((one) => active.has(one)),
-    )
+    .filter(([, service]) => isEnabled(service, active))
     .map(([name, { profiles: _, ...service }]) => [name, service] as const);
   return { ...file, services: Object.fromEntries(services) };
 }

@@ -50,7 +50,7 @@ const CONCATENATED = new Set([
   'tags',
 ]);
 /** Mappings that may be written as lists; merged by key. */
-const MAPPINGS = new Set([
+export const MAPPINGS: ReadonlySet<string> = new Set([
   'environment',
   'labels',
   'sysctls',
@@ -67,6 +67,10 @@ const KEPT_IF_EMPTY = new Set(['deploy.mode', 'limits.cpus', 'reservations.cpus'
 
 export const isTree = (value: unknown): value is Tree =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
+
+/** The entries of a mapping; anything else has none. */
+export const entriesOf = (value: unknown): [string, unknown][] =>
+  isTree(value) ? Object.entries(value) : [];
 
 /** `String` would throw for a mapping with the key `toString`. */
 const textOf = (value: unknown) =>

@@ -1,6 +1,6 @@
 /** Chooses the env files for interpolation, by the rules of docker compose. */
 import { type EnvFileReading, readVariables } from './env-file.ts';
-import type { Variables } from './interpolate.ts';
+import { resolved, type Variables } from './interpolate.ts';
 
 export interface VariableSources {
   readonly env: NodeJS.ProcessEnv;
@@ -32,7 +32,7 @@ export function readProjectVariables(
 }
 
 function disablesEnvFile(variables: Variables, { warn }: EnvFileReading): boolean {
-  const value = variables('COMPOSE_DISABLE_ENV_FILE') || 'false';
+  const value = resolved(variables)('COMPOSE_DISABLE_ENV_FILE') || 'false';
   if (/^(?:1|t|true)$/i.test(value)) return true;
   if (!/^(?:0|f|false)$/i.test(value))
     warn(`COMPOSE_DISABLE_ENV_FILE is ignored: it must be true or false, not '${value}'`);

@@ -1,6 +1,7 @@
 import { dirname } from 'node:path';
 import { specError } from '../error.ts';
-import { absoluteBuild, mapTree, withDefaultContexts } from './build-paths.ts';
+import { absolute, layersOf, type Overlay } from './absolute-paths.ts';
+import { withDefaultContexts } from './build-paths.ts';
 import { type EnvFileReading, readVariables } from './env-file.ts';
 import { type IncompleteImage, listIncompleteImages } from './image-variables.ts';
 import { interpolate, interpolateTree, metered, type Variables } from './interpolate.ts';
@@ -8,7 +9,8 @@ import { type Locator, located } from './locations.ts';
 import { isTree, type Layer, mergeLayers, replacedBelow, type Tree } from './merge.ts';
 import { checkIncludes } from './model.ts';
 import { resolveIn } from './read-text.ts';
-import { seccompFileOf } from './security.ts';
+import { assertNoRepeats } from './repeats.ts';
+import { assertAllSet } from './unset.ts';
 import { nameOfFile, readYamlFile } from './yaml-file.ts';
 
 /** Nesting of `include` and `extends`. */
@@ -19,6 +21,7 @@ interface ProjectOptions extends EnvFileReading {
   readonly folder: string;
   readonly variables: Variables;
   readonly skipInterpolation: boolean;
+  readonly overlay: Overlay;
   /** Collects them from all files, also those of included projects. */
   readonly incompleteImages: IncompleteImage[];
 }
@@ -48,10 +51,12 @@ export class Project {
 
   /** The top-level `name` of the last file that has one. */
   declaredName(paths: readonly string[], variables: Variables): string | undefined {
-    const { budget, warn } = this.#options;
+    const { budget } = this.#options;
     const name = paths.map((path) => this.#parse(path).tree['name']).findLast(Boolean);
     if (typeof name !== 'string') return undefined;
-    return interpolate(name, metered(variables, budget, 'name'), 'name', warn);
+    const value = interpolate(name, metered(variables, budget, 'name'), 'name');
+    assertAllSet(value, 'name');
+    return value;
   }
 
   /** Variables of the project that defines a service, secret or config. @param where Such as `secrets.token`. */
@@ -91,13 +96,14 @@ export class Project {
 
   #read(path: string, folder: string): Layer {
     return this.#files.getOrInsertComputed(`${path}\0${folder}`, () => {
-      const { budget, warn, skipInterpolation } = this.#options;
+      const { budget, overlay, skipInterpolation } = this.#options;
       const name = nameOfFile(path);
       const variables = metered(this.#options.variables, budget, name);
       const raw = this.#parse(path);
       const tree = skipInterpolation
         ? raw.tree
-        : located(raw.locations, () => interpolateTree(raw.tree, variables, warn) as Tree);
+        : located(raw.locations, () => interpolateTree(raw.tree, variables) as Tree);
+      located(raw.locations, () => assertNoRepeats(tree));
       if (!skipInterpolation)
         for (const one of listIncompleteImages(
           servicesOf(raw),
@@ -106,26 +112,27 @@ export class Project {
         ))
           this.#options.incompleteImages.push(one);
       const resolvePath = (relative: string) => budget.spendOn(name, resolveIn(folder, relative));
-      return { ...raw, tree: absolute(tree, resolvePath) };
+      return { ...raw, tree: absolute(tree, resolvePath, overlay) };
     });
   }
 
   #includes(include: unknown): readonly Layer[] {
-    const { folder: base, variables: outer, budget } = this.#options;
+    const { folder: base, variables: outer, budget, overlay } = this.#options;
     const toAbsolute = (path: string) => budget.spendOn('include', resolveIn(base, path));
+    assertAllSet(include, 'include');
     return checkIncludes(include).map((entry) => {
       if (this.#depth >= DEPTH_MAX)
         throw specError('include', `include is nested more than ${DEPTH_MAX} levels deep`);
-      const paths = entry.path.map(toAbsolute);
+      const files = entry.path.map(toAbsolute).map((path) => overlay(path) ?? path);
       const folder = toAbsolute(entry.project_directory ?? dirname(entry.path[0] ?? ''));
       const variables = readVariables(
         folder,
-        entry.env_file?.map(toAbsolute),
+        entry.env_file?.map(toAbsolute).flatMap((path) => layersOf(path, overlay)),
         outer,
         this.#options,
       );
       const project = new Project({ ...this.#options, folder, variables }, this.#depth + 1);
-      const layer = project.load(paths);
+      const layer = project.load(files);
       const names = ['services', 'secrets', 'configs'].flatMap((kind) => {
         const section = layer.tree[kind];
         return Object.keys(isTree(section) ? section : {}).map((name) => `${kind}.${name}`);
@@ -138,7 +145,7 @@ export class Project {
 
   /** A service merged into those that it extends. Its locators take paths below the service, such as `.ports[0]`. */
   #extended(path: string, folder: string, name: string, trail: readonly string[]): Layer {
-    const { budget } = this.#options;
+    const { budget, overlay } = this.#options;
     const file = this.#read(path, folder);
     const service = servicesOf(file)[name];
     const { extends: base, ...tree } = isTree(service) ? service : {};
@@ -156,12 +163,14 @@ export class Project {
       if (trail.length > DEPTH_MAX)
         throw specError(where, `extends is nested more than ${DEPTH_MAX} levels deep`);
       budget.spendOn(where, base);
+      assertAllSet(base, where);
       const [given, other] = isTree(base) ? [base['file'], base['service']] : [undefined, base];
       if (typeof other !== 'string')
         throw specError(where, 'the service to extend is missing: add service: NAME');
       const isOtherFile = typeof given === 'string' && given !== '';
-      const otherPath = isOtherFile ? resolveIn(folder, given) : path;
-      const otherFolder = isOtherFile ? dirname(otherPath) : folder;
+      const named = isOtherFile ? resolveIn(folder, given) : undefined;
+      const otherPath = named === undefined ? path : (overlay(named) ?? named);
+      const otherFolder = named === undefined ? folder : dirname(named);
       if (!Object.hasOwn(servicesOf(this.#read(otherPath, otherFolder)), other))
         throw specError(where, `no service '${other}' is defined in ${nameOfFile(otherPath)}`);
       const inherited = this.#extended(otherPath, otherFolder, other, [...trail, here]);
@@ -178,49 +187,4 @@ function servicesOf({ tree }: Layer): Tree {
 /** Makes a locator of paths below `prefix` take whole paths. */
 function within(prefix: string, locate: Locator): Locator {
   return (path) => (path.startsWith(`${prefix}.`) ? locate(path.slice(prefix.length)) : undefined);
-}
-
-function absolute(tree: Tree, resolvePath: (relative: string) => string): Tree {
-  const toAbsolute = (path: unknown) =>
-    typeof path === 'string' && !path.startsWith('/') && !path.startsWith('~')
-      ? resolvePath(path)
-      : path;
-  const absoluteBlob = (blob: unknown) =>
-    isTree(blob) && blob['file'] ? { ...blob, file: toAbsolute(blob['file']) } : blob;
-  const { services, secrets, configs } = tree;
-  return {
-    ...tree,
-    ...(secrets !== undefined && { secrets: mapTree(secrets, absoluteBlob) }),
-    ...(configs !== undefined && { configs: mapTree(configs, absoluteBlob) }),
-    ...(isTree(services) && {
-      services: mapTree(services, (one) => (isTree(one) ? absoluteService(one, toAbsolute) : one)),
-    }),
-  };
-}
-
-function absoluteService(service: Tree, toAbsolute: (path: unknown) => unknown): Tree {
-  const { build, volumes, env_file: env, label_file: labels, security_opt: security } = service;
-  const absoluteVolume = (volume: unknown) => {
-    if (typeof volume === 'string' && volume.startsWith('.')) {
-      const [source, ...rest] = volume.split(':');
-      return [toAbsolute(source), ...rest].join(':');
-    }
-    if (isTree(volume) && volume['type'] === 'bind' && volume['source'] !== '')
-      return { ...volume, source: toAbsolute(volume['source']) };
-    return volume;
-  };
-  const absoluteEnvFile = (one: unknown) =>
-    isTree(one) ? { ...one, path: toAbsolute(one['path']) } : toAbsolute(one);
-  const absoluteProfile = (option: unknown) => {
-    const path = typeof option === 'string' ? seccompFileOf(option) : undefined;
-    return path === undefined ? option : `seccomp=${toAbsolute(path)}`;
-  };
-  return {
-    ...service,
-    ...(build !== undefined && { build: absoluteBuild(build, toAbsolute) }),
-    ...(labels !== undefined && { label_file: [labels].flat().map(toAbsolute) }),
-    ...(Array.isArray(security) && { security_opt: security.map(absoluteProfile) }),
-    ...(Array.isArray(volumes) && { volumes: volumes.map(absoluteVolume) }),
-    ...(env !== undefined && { env_file: [env].flat().map(absoluteEnvFile) }),
-  };
 }

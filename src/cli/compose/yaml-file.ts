@@ -13,8 +13,9 @@ import {
 import { specError } from '../error.ts';
 import type { EnvFileReading } from './env-file.ts';
 import { isTree, type Layer, NONE_REPLACED } from './merge.ts';
+import { isComposeText } from './numeric-keys.ts';
 import { inputName, readText } from './read-text.ts';
-import { DEPTH_MAX, TOO_DEEP, YamlTree } from './yaml-tree.ts';
+import { DEPTH_MAX, type KeyPath, TOO_DEEP, YamlTree } from './yaml-tree.ts';
 
 export const COMPOSE_BYTES_MAX = 4 << 20;
 
@@ -37,10 +38,15 @@ export function nameOfFile(path: string): string {
   return near.startsWith('..') ? path : near;
 }
 
+interface YamlReading extends EnvFileReading {
+  /** Says where an unquoted scalar keeps its spelling. The default is for compose files. */
+  readonly isText?: (path: KeyPath) => boolean;
+}
+
 /** Reads the first document of a compose file or scenario, without interpolation. @throws CliError CLI_SPEC */
 export function readYamlFile(
   path: string,
-  { budget, warn, verbatimKeys }: EnvFileReading & { readonly verbatimKeys?: readonly string[] },
+  { budget, warn, isText = isComposeText }: YamlReading,
   mainKey = 'services',
   mayBeEmpty = false,
 ): Layer {
@@ -87,7 +93,7 @@ export function readYamlFile(
     return { tree: {}, replaced: NONE_REPLACED, locations: [] };
   }
   if (document === undefined) throw specError(name, `the file is empty: it must define ${mainKey}`);
-  const { value, replaced, locate } = new YamlTree(document, lineAt, budget, verbatimKeys);
+  const { value, replaced, locate } = new YamlTree(document, lineAt, budget, isText);
   if (!isTree(value)) throw specError(name, `the file must be a mapping with ${mainKey}`);
   return { tree: value, replaced, locations: [locate] };
 }

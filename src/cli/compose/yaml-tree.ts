@@ -20,6 +20,9 @@ export const TOO_DEEP = 'too many or too deeply nested values: check the bracket
 const KEY_CHARS_MAX = 1_024;
 const KNOWN_TAG = /^(!|!reset|!override|tag:yaml\.org,2002:(str|int|float|bool|null|map|seq))$/;
 
+/** The keys and list indexes that lead to a value. */
+export type KeyPath = readonly (string | number)[];
+
 interface Converted {
   readonly value: unknown;
   readonly replaced: Replaced;
@@ -43,19 +46,21 @@ export class YamlTree implements Converted {
   readonly #targets = new Map<unknown, unknown>();
   readonly #lineAt: (offset: number) => string;
   readonly #budget: Budget;
-  readonly #verbatimKeys: readonly string[];
+  readonly #isText: (path: KeyPath) => boolean;
+  /** Where the value that is being converted is used, which for an alias differs from where it is written. */
+  readonly #path: (string | number)[] = [];
 
   /**
-   * @param verbatimKeys Below these keys, a number such as `007` or `1.10` becomes a string to keep its spelling.
+   * @param isText At these paths, a scalar such as `007`, `1.10` or `True` becomes a string to keep its spelling.
    * @throws CliError CLI_SPEC with the line.
    */
   constructor(
     document: Document,
     lineAt: (offset: number) => string,
     budget: Budget,
-    verbatimKeys: readonly string[] = [],
+    isText: (path: KeyPath) => boolean,
   ) {
-    this.#verbatimKeys = verbatimKeys;
+    this.#isText = isText;
     this.#lineAt = lineAt;
     this.#budget = budget;
     const anchors = new Map<string, unknown>();
@@ -107,29 +112,27 @@ export class YamlTree implements Converted {
     return isNode(node) ? node.tag : undefined;
   }
 
-  #convert(source: unknown, position: Position, depth: number, isVerbatim = false): Converted {
+  #convert(source: unknown, position: Position, depth: number): Converted {
     const node = this.#resolve(source, depth);
     if (!KNOWN_TAG.test(this.#tagOf(node) ?? '!'))
       throw specError(this.#lineOf(node), "unknown tag: quote a value that starts with '!'");
-    const below = (part: string, key: unknown, value: unknown) => {
+    const below = (part: string | number, key: unknown, value: unknown) => {
       const entry = { offset: offsetOf(key) };
       position.entries ??= new Map();
-      position.entries.set(part, entry);
-      return this.#convert(
-        value,
-        entry,
-        depth + 1,
-        isVerbatim || this.#verbatimKeys.includes(part.slice(1)),
-      );
+      position.entries.set(typeof part === 'number' ? `[${part}]` : `.${part}`, entry);
+      this.#path.push(part);
+      const converted = this.#convert(value, entry, depth + 1);
+      this.#path.pop();
+      return converted;
     };
     if (isSeq(node)) {
       this.#budget.spend(this.#lineOf(source), node.items.length, 0);
       const items = node.items.filter((item) => this.#tagOf(item) !== '!reset');
-      const value = items.map((item, at) => below(`[${at}]`, item, item).value);
+      const value = items.map((item, at) => below(at, item, item).value);
       return { value, replaced: NONE_REPLACED };
     }
     if (!isMap(node)) {
-      const value = isScalar(node) ? readScalar(node, isVerbatim) : null;
+      const value = isScalar(node) ? this.#readScalar(node) : null;
       if (typeof value === 'string') this.#budget.spend(this.#lineOf(source), 0, value.length);
       return { value, replaced: NONE_REPLACED };
     }
@@ -137,12 +140,17 @@ export class YamlTree implements Converted {
     const replaced = new Map<string, Replaced | true>();
     for (const [name, { key, value }] of this.#pairsOf(source, depth)) {
       const tag = this.#tagOf(value);
-      const inner = below(`.${name}`, key, value);
+      const inner = below(name, key, value);
       if (tag !== '!reset') entries.push([name, inner.value]);
       if (tag === '!reset' || tag === '!override') replaced.set(name, true);
       else if (inner.replaced.size > 0) replaced.set(name, inner.replaced);
     }
     return { value: Object.fromEntries(entries), replaced };
+  }
+
+  #readScalar({ value, source }: Scalar): unknown {
+    const isRetyped = typeof value === 'number' || typeof value === 'boolean';
+    return isRetyped && String(value) !== source && this.#isText(this.#path) ? source : value;
   }
 
   /** The pairs of a mapping by key. Its own take precedence over those of `<<`, and earlier merged ones over later. */
@@ -153,28 +161,38 @@ export class YamlTree implements Converted {
       throw specError(line, "'<<' merges only mappings: give it a mapping, or the alias of one");
     const pairs = new Map<string, Pair>();
     const own = new Set<string>();
+    const contested = new Map<string, Pair>();
     for (const pair of node.items) {
       const name = this.#nameOf(pair.key);
       this.#budget.spend(line, 1, name?.length ?? 0);
       if (name === undefined) {
-        this.#addMerged(pairs, pair.value, depth + 1);
+        for (const [key, merged] of this.#mergedPairs(pair.value, depth + 1))
+          if (differ(pairs.getOrInsert(key, merged), merged)) contested.set(key, pair);
         continue;
       }
       if (own.has(name))
-        throw specError(this.#lineOf(pair.key), 'duplicate key: remove one of them');
+        throw specError(this.#lineOf(pair.key), `duplicate key '${name}': remove one of them`);
       own.add(name);
       pairs.set(name, pair);
     }
+    // YAML forbids a second `<<`, so it defines no precedence. Many files have one, which is harmless without overlap.
+    for (const [name, pair] of contested)
+      if (!own.has(name))
+        throw specError(
+          this.#lineOf(pair.key),
+          `duplicate key '<<', and both set '${name}': write '<<: [*a, *b]', in which the first takes precedence`,
+        );
     return pairs;
   }
 
-  #addMerged(pairs: Map<string, Pair>, source: unknown, depth: number): void {
+  #mergedPairs(source: unknown, depth: number): ReadonlyMap<string, Pair> {
     const node = this.#resolve(source, depth);
     const mappings = isSeq(node) ? node.items : [source];
     this.#budget.spend(this.#lineOf(source), mappings.length, 0);
+    const pairs = new Map<string, Pair>();
     for (const mapping of mappings)
-      for (const [name, pair] of this.#pairsOf(mapping, depth))
-        if (!pairs.has(name)) pairs.set(name, pair);
+      for (const [name, pair] of this.#pairsOf(mapping, depth)) pairs.getOrInsert(name, pair);
+    return pairs;
   }
 
   /** Returns `undefined` for the merge key `<<`. */
@@ -186,7 +204,7 @@ export class YamlTree implements Converted {
         "a key must be a string: quote a value that starts with '{{'",
       );
     if (node.source === '<<' && node.type === 'PLAIN') return undefined;
-    const name = String(node.value ?? '');
+    const name = node.source ?? '';
     if (name.length > KEY_CHARS_MAX)
       throw specError(this.#lineOf(key), `a key can have at most ${KEY_CHARS_MAX} characters`);
     return name;
@@ -195,6 +213,5 @@ export class YamlTree implements Converted {
 
 const offsetOf = (node: unknown) => (isNode(node) && node.range?.[0]) || 0;
 
-function readScalar({ value, source }: Scalar, isVerbatim: boolean): unknown {
-  return isVerbatim && typeof value === 'number' && String(value) !== source ? source : value;
-}
+const differ = ({ value: a }: Pair, { value: b }: Pair) =>
+  a !== b && !(isScalar(a) && isScalar(b) && a.source === b.source);

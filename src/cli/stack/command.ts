@@ -6,7 +6,7 @@ import { NAMESPACE_LABEL } from '../../model/service-model.ts';
 import { query, SwarmApi } from '../client/swarm-api.ts';
 import type { ShoalCommand } from '../command-tree.ts';
 import type { Stack } from '../compose/convert.ts';
-import { findComposeFiles } from '../compose/default-files.ts';
+import { describeFound, findComposeFiles } from '../compose/default-files.ts';
 import {
   formatCompose,
   type LoadedCompose,
@@ -91,8 +91,7 @@ const warn = (message: string) => console.error(`warning: ${printable(message)}`
 function toLoadOptions(flags: FileFlags, stack?: string): LoadOptions {
   const options = { env: process.env, warn, envFiles: flags.envFile };
   const paths = flags.composeFile ?? findComposeFiles(process.cwd(), options);
-  // An override often has settings for development, so the user must see that it is used.
-  if (flags.composeFile === undefined) console.error(printable(`Using ${paths.join(' and ')}`));
+  if (flags.composeFile === undefined) console.error(printable(describeFound(paths)));
   const { profile: profiles, skipInterpolation, build: buildsAll } = flags;
   const discoveredFrom = flags.composeFile ? undefined : process.cwd();
   return { ...options, paths, discoveredFrom, stack, profiles, skipInterpolation, buildsAll };

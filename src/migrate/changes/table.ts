@@ -86,6 +86,37 @@ export const CHANGES = {
       (spec) => hasHostName(spec) && readLabel('shoal.http.certificate', spec.labels) === 'auto',
     ),
   },
+  override_is_named: {
+    release: '0.10.0',
+    ifYou: 'run `shoal stack deploy` without `-c`, and need your `compose.override.yml`',
+    remedy:
+      'Pass `-c compose.yml -c compose.override.yml`, or list both in `COMPOSE_FILE`. The override is no longer added.',
+  },
+  text_stays_text: {
+    release: '0.10.0',
+    ifYou:
+      'have unquoted values such as `True`, `010` or `1.10` in `environment`, `labels` or other text',
+    remedy:
+      'Write what the program expects, such as `true`. They are now passed [as written](docs/reference/compose.md#values), and the next deployment replaces those tasks.',
+  },
+  unset_variables: {
+    release: '0.10.0',
+    ifYou: 'leave a variable of a compose or env file unset',
+    remedy: `Set it, or write \`\${NAME:-}\`. It is now [an error](docs/reference/compose.md#variables).`,
+  },
+  repeated_keys: {
+    release: '0.10.0',
+    ifYou:
+      'repeat a key in `agent.json`, `swarms.json`, an env file, or a list such as `environment`',
+    remedy:
+      'Keep only the last value, in `agent.json` **before the upgrade**. The file is now refused. To override an env file, name a second one.',
+  },
+  site_files_are_used: {
+    release: '0.10.0',
+    ifYou: "keep other files or spare variables in a site's directory",
+    remedy:
+      "Move them out, and check the fleet with `--dry-run`. A site's file now [overlays the project's](docs/reference/fleets.md#values-for-each-site), so `env_file: .env` also gets the site's variables. Whatever nothing uses is an error.",
+  },
   proxy_is_obeyed: {
     release: '0.10.0',
     ifYou:

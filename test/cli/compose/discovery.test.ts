@@ -1,8 +1,10 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { describeFound, findComposeFiles } from '../../../src/cli/compose/default-files.ts';
 import { type LoadOptions, loadCompose } from '../../../src/cli/compose/load.ts';
 import { scratch } from '../shoal.ts';
+import { writeProject } from './project.ts';
 
 t.test('finds env files as docker compose 5.5 does', async (t) => {
   const root = scratch(t);
@@ -45,4 +47,15 @@ t.test('finds env files as docker compose 5.5 does', async (t) => {
     `${at('empty.yml')}: the file is empty`,
     "COMPOSE_DISABLE_ENV_FILE is ignored: it must be true or false, not 'yes'",
   ]);
+});
+
+t.test('an override file is read only when it is named', async (t) => {
+  const root = writeProject(t, { 'compose.yml': '', 'compose.override.yaml': '' });
+  const find = (env = {}) => findComposeFiles(root, { env, warn: () => {} });
+  const both = ['compose.yml', 'compose.override.yaml'];
+  t.strictSame(find(), ['compose.yml']);
+  t.strictSame(find({ COMPOSE_FILE: both.join(':') }), both);
+  const [main = '', override = ''] = both.map((name) => join(root, name));
+  t.match(describeFound([main]), `pass -c ${main} -c ${override}`);
+  t.equal(describeFound([main, override]), `Using ${main} and ${override}`);
 });

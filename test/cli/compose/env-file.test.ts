@@ -9,13 +9,7 @@ function valuesOf(text: string, outer: Readonly<Record<string, string>> = {}) {
   const entries = parseEnvFile(text, 'app.env', (message) => warnings.push(message)).map(
     ({ name, template }) => [
       name,
-      template &&
-        interpolate(
-          template,
-          (other) => outer[other],
-          'app.env',
-          () => {},
-        ),
+      template && interpolate(template, (other) => outer[other], 'app.env'),
     ],
   );
   return { values: Object.fromEntries(entries), warnings };

@@ -1,17 +1,15 @@
 import t from 'tap';
 import { interpolate } from '../../../src/cli/compose/interpolate.ts';
+import { assertAllSet } from '../../../src/cli/compose/unset.ts';
 import { CliError } from '../../../src/cli/error.ts';
 import { fc } from '../../support/properties.ts';
 
 const SET: Readonly<Record<string, string>> = { A: 'a', EMPTY: '', N: 'A' };
 
 function interpolated(text: string): string {
-  return interpolate(
-    text,
-    (name) => SET[name],
-    'services.web.image',
-    () => {},
-  );
+  const value = interpolate(text, (name) => SET[name], 'services.web.image');
+  assertAllSet(value, 'services.web.image');
+  return value;
 }
 
 t.test('interpolates by the Compose specification', async (t) => {
@@ -23,7 +21,7 @@ t.test('interpolates by the Compose specification', async (t) => {
     ['$$A', '$A'],
     ['^/(a|b)($|/) $(date) $1 $ $A$', '^/(a|b)($|/) $(date) $1 $ a$'],
     ['$${A}', '${A}'],
-    ['${NOPE}', ''],
+    ['${NOPE:-}', ''],
     ['${NOPE-d}', 'd'],
     ['${EMPTY-d}', ''],
     ['${EMPTY:-d}', 'd'],
@@ -55,15 +53,10 @@ t.test('reports malformed and missing variables with their path', async (t) => {
   for (const [text, want] of rows) t.throws(() => interpolated(text), { message: want }, text);
 });
 
-t.test('warns about unset variables that are used', async (t) => {
-  const warnings: string[] = [];
-  interpolate(
-    '$NOPE ${ALSO:-x} ${A:-$UNREAD}',
-    (name) => SET[name],
-    '',
-    (message) => warnings.push(message),
-  );
-  t.strictSame(warnings, ['variable NOPE is not set: using an empty string']);
+t.test('names the unset variables that are used', async (t) => {
+  t.throws(() => interpolated('$NOPE ${ALSO:-x} ${A:-$UNREAD} ${EMPTY:-${INNER}} $EMPTY $NOPE'), {
+    message: /: variable NOPE is not set, nor is INNER: /,
+  });
 });
 
 t.test('handles any text; $$ escapes a dollar sign', async () => {

@@ -14,7 +14,7 @@ const folder = t.testdir({
   'a.env': 'A="1"',
   'a.labels': 'from=file\nown=file',
   'profile.json': '{"defaultAction": "SCMP_ACT_ALLOW"}',
-  'part.yml': 'services: {part: {image: x, user: "$A", volumes: ["./p:/p"]}}',
+  'part.yml': 'services: {part: {image: x, user: "${A:-}", volumes: ["./p:/p"]}}',
   named: { '.env': 'COMPOSE_PROJECT_NAME=given' },
 });
 

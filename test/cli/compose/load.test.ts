@@ -523,7 +523,7 @@ t.test(
 
 t.test('an included file has its own .env, below the variables of the including one', async (t) => {
   const part = (name: string) =>
-    `services: {${name}: {image: x, environment: [OWN, V=$OWN-$BOTH]}}`;
+    `services: {${name}: {image: x, environment: [OWN, "V=\${OWN:-}-$BOTH"]}}`;
   const { stack } = stackOf(t, {
     'compose.yml': `include: [p/b.yml, {path: p/c.yml, env_file: c.env}, {path: p/d.yml, project_directory: d}]\n${part('a')}`,
     'p/b.yml': part('b'),
@@ -709,25 +709,25 @@ t.test('refuses mount targets with which no task can start', async (t) => {
 
 t.test('an image that a variable leaves invalid names that variable', async (t) => {
   const file = (image: string, more = '') => `services:\n  web:\n    image: "${image}"\n${more}`;
+  const env = { TAG: '' };
   const reference = (name: string) => `$\{${name}}`;
   for (const [image, effect] of [
     [`web:${reference('TAG')}`, "'web:' is invalid"],
     [`${reference('HOST:-a.example')}/$TAG/web`, "'a.example//web' is invalid"],
     ['$TAG', 'is empty'],
   ] as const)
-    for (const env of [{}, { TAG: '' }])
-      t.throws(() => stackOf(t, { 'compose.yml': file(image) }, { env }), {
-        message: `compose.yml:3: services.web.image: variable TAG has no value, so the image ${effect}`,
-      });
+    t.throws(() => stackOf(t, { 'compose.yml': file(image) }, { env }), {
+      message: `compose.yml:3: services.web.image: variable TAG has no value, so the image ${effect}`,
+    });
   const included = { 'compose.yml': 'include: [a.yml]', 'a.yml': file('web:$TAG') };
-  t.throws(() => stackOf(t, included), /variable TAG has no value/);
+  t.throws(() => stackOf(t, included, { env }), /variable TAG has no value/);
 
   const overridden = { 'compose.yml': file('web:$TAG'), 'b.yml': file('web:1') };
-  t.doesNotThrow(() => stackOf(t, overridden, { paths: Object.keys(overridden) }));
+  t.doesNotThrow(() => stackOf(t, overridden, { paths: Object.keys(overridden), env }));
   for (const text of [
     file('web$TAG'),
     file('$TAG', '    build: .'),
     file('web:$TAG', '    profiles: [x]\n  db: {image: db}'),
   ])
-    t.doesNotThrow(() => stackOf(t, { 'compose.yml': text }), text);
+    t.doesNotThrow(() => stackOf(t, { 'compose.yml': text }, { env }), text);
 });

@@ -71,7 +71,7 @@ t.test(
         'compose.yml': web(`environment: [${names.map((one, at) => `"V${at}=\${${one}}"`)}]`),
         '.env': 'OWN=project\nDOMAIN=example.org\nURL=none\nSITE_NAME=Shop $SITE\n',
         'sites/berlin/.env':
-          '\ufeffSITE=x\r\nSITE_TILL_COUNT=9\r\nOWN=berlin\r\nURL=$OWN.$DOMAIN\r\n',
+          '\ufeffSITE=berlin\r\nSITE_TILL_COUNT=4\r\nOWN=berlin\r\nURL=$OWN.$DOMAIN\r\n',
       },
       { SITE: 'shell', OWN: 'shell', SHELL_ONLY: 'yes' },
     );
@@ -101,8 +101,7 @@ t.test(
         [`sites/${directory}/compose.yml`]: 'services: {web: {deploy: {replicas: 3}}}',
         [`sites/${directory}/secrets/key.txt`]: 'a',
         [`sites/${directory}/secrets/token`]: 'b',
-        [`sites/${directory}/secrets/tokne`]: 'c',
-        'sites/berlni/.env': '',
+        'sites/lyon/.env': '',
         'key.txt': 'd',
       });
       const secrets = (site: string) =>
@@ -117,7 +116,7 @@ t.test(
       ]);
       t.equal(specOf('São Paulo').Mode.Replicated?.Replicas, 3);
       t.not(specOf('berlin').Mode.Replicated?.Replicas, 3);
-      t.match(warnings, [/berlni is ignored: no node has that site/, /tokne is ignored/]);
+      t.match(warnings, { length: 1, 0: /lyon is ignored: no node has that site/ });
     }
   },
 );

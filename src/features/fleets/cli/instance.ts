@@ -5,7 +5,7 @@ import { type Json, type ServiceSpecJson, withContainer } from '../../../cli/cli
 import { Budget } from '../../../cli/compose/budget.ts';
 import type { Stack, StackService } from '../../../cli/compose/convert.ts';
 import { readEnvValues } from '../../../cli/compose/env-file.ts';
-import type { Variables, Warn } from '../../../cli/compose/interpolate.ts';
+import type { Warn } from '../../../cli/compose/interpolate.ts';
 import {
   type LoadedCompose,
   type LoadOptions,
@@ -16,13 +16,26 @@ import type { ComposeFile, ComposeService } from '../../../cli/compose/model.ts'
 import { labelsOf } from '../../../cli/compose/names.ts';
 import { readProjectVariables } from '../../../cli/compose/project-variables.ts';
 import { mayHoldData } from '../../../cli/compose/volumes.ts';
+import { nameOfFile } from '../../../cli/compose/yaml-file.ts';
 import { specError } from '../../../cli/error.ts';
 import { nameInstance } from '../../../model/fleets/names.ts';
 import { isDisposable } from '../../../model/lasting-data.ts';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.ts';
 import { constraintOfSite, formatSite, type Site } from '../../../model/sites.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
-import { type SiteFiles, variablesOfSite, withSiteBlobs } from './site-files.ts';
+import {
+  BLOB_KINDS,
+  overlayOf,
+  type SiteFiles,
+  variablesOfSite,
+  withSiteBlobs,
+} from './site-files.ts';
+import {
+  assertFilesUsed,
+  assertSharedBuildSecrets,
+  assertVariablesUsed,
+  type Reads,
+} from './site-usage.ts';
 
 const CONDITIONS = {
   service_started: 'started',
@@ -43,40 +56,75 @@ export const folderOf = ({ paths: [first = '-'] }: Pick<LoadOptions, 'paths'>): 
 /** The site's labels take precedence over its env file, and that over the shell and the project's env files. */
 export function loadInstance(options: LoadOptions, source: InstanceSource): LoadedCompose {
   const { fleet, site, files } = source;
-  // An empty value is harmless where the user sees its effect, but not at one site among a hundred.
-  const warn: Warn = (message, unset) => {
-    if (unset === undefined) return options.warn(message);
-    const label = unset.startsWith('SITE_')
-      ? `add the node label ${unset.slice(5).toLowerCase()}, `
-      : '';
-    throw specError(
-      '',
-      `variable ${unset} is not set: ${label}set it in the site's .env or for all sites, or give it a default, as in \${${unset}:-}`,
-    );
-  };
+  const { envFile, override } = files;
+  const paths = [...options.paths, ...(override ? [override] : [])];
+  const given = [...paths, ...(options.envFiles ?? []), ...(envFile ? [envFile] : [])];
+  const reads: Reads = { paths: new Set(given.map((one) => resolve(one))), variables: new Set() };
   const facts = variablesOfSite(site.value, source.nodeLabels);
-  const own = readSiteEnv(files.envFile, facts, options, warn);
-  const loaded = loadCompose({
+  const lookUp = (name: string, own: ReadonlyMap<string, string>) => {
+    reads.variables.add(name);
+    return facts(name) ?? own.get(name);
+  };
+  const own = envFile ? readSiteEnv(envFile, lookUp, options) : new Map<string, string>();
+  const findOwn = overlayOf(files, folderOf(options));
+  const plain = loadCompose({
     ...options,
-    paths: [...options.paths, ...(files.override ? [files.override] : [])],
+    paths,
     stack: nameInstance(fleet, site.value),
-    overrides: (name) => facts(name) ?? own.get(name),
-    warn,
+    overrides: (name) => lookUp(name, own),
+    overlay: (path) => {
+      const found = findOwn(path);
+      reads.paths.add(found ?? path);
+      return found;
+    },
+    knownEnvFiles: new Map(envFile ? [[envFile, own]] : []),
+    adviseOn,
   });
-  return { ...loaded, file: withRollbacks(withSiteBlobs(loaded.file, files, options.warn)) };
+  // A file in the site's `secrets` or `configs` replaces these.
+  for (const blob of BLOB_KINDS.flatMap((kind) => Object.values(plain.file[kind])))
+    reads.paths.delete(blob?.file ?? '');
+  const loaded = { ...plain, file: withRollbacks(withSiteBlobs(plain.file, files)) };
+  assertFilesUsed(files, loaded, reads);
+  if (envFile === undefined) return loaded;
+  for (const [name, value] of own) {
+    const fact = facts(name);
+    // A value that agrees with the label is redundant, but nothing is lost.
+    if (fact === value) reads.variables.add(name);
+    else if (fact !== undefined)
+      throw specError(
+        nameOfFile(envFile),
+        `${name} is '${fact}', from the nodes' labels, which take precedence: change the label, or remove or rename the variable`,
+      );
+  }
+  assertVariablesUsed(envFile, own, loaded, reads);
+  assertSharedBuildSecrets(envFile, own, loaded);
+  return loaded;
 }
 
-function readSiteEnv(path: string | undefined, facts: Variables, options: LoadOptions, warn: Warn) {
-  if (path === undefined) return new Map<string, string>();
+function adviseOn(name: string): string {
+  const label = name.startsWith('SITE_')
+    ? `add the node label ${name.slice(5).toLowerCase()}, or `
+    : '';
+  return `${label}set it in the site's .env or for all sites`;
+}
+
+function readSiteEnv(
+  path: string,
+  lookUp: (name: string, own: ReadonlyMap<string, string>) => string | undefined,
+  options: LoadOptions,
+): ReadonlyMap<string, string> {
   const budget = new Budget();
   const folder = folderOf(options);
-  // The project's env files may use the site's variables, so only loading the compose file reports what they lack.
-  const shared = readProjectVariables(
-    [options.discoveredFrom ?? folder, folder],
-    { ...options, overrides: facts },
-    { budget, warn: () => {} },
-  );
-  return readEnvValues(path, shared, { budget, warn });
+  // The project's env files may use the site's earlier lines, so they are read for each reference. Loading the compose
+  // file reads them again, and warns then.
+  const find = (name: string, earlier: ReadonlyMap<string, string>) =>
+    lookUp(name, earlier) ??
+    readProjectVariables(
+      [options.discoveredFrom ?? folder, folder],
+      { ...options, overrides: (other) => lookUp(other, earlier) },
+      { budget, warn: () => {} },
+    )(name);
+  return readEnvValues(path, find, { budget, warn: options.warn });
 }
 
 /**

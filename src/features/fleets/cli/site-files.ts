@@ -1,20 +1,25 @@
 /** Finds what a site has of its own: variables, an override file, and the content of secrets and configs. */
 import { existsSync, readdirSync, statSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { basename, join, relative, resolve } from 'node:path';
 import { groupBy } from '../../../base/collections.ts';
+import { isSlipOf } from '../../../base/nearest-word.ts';
+import type { Overlay } from '../../../cli/compose/absolute-paths.ts';
 import type { Variables, Warn } from '../../../cli/compose/interpolate.ts';
 import type { ComposeBlob, ComposeFile } from '../../../cli/compose/model.ts';
 import { nameOfFile } from '../../../cli/compose/yaml-file.ts';
 import { specError, usage } from '../../../cli/error.ts';
 import { slugOf } from '../../../model/fleets/names.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
+import { listSiteFiles } from './site-directory.ts';
 
 const OVERRIDE = /^(?:docker-)?compose(?:\.override)?\.ya?ml$/i;
-const BLOB_KINDS = ['secrets', 'configs'] as const;
+export const BLOB_KINDS = ['secrets', 'configs'] as const;
 
 export interface SiteFiles {
   /** It need not exist. */
   readonly directory: string;
+  /** Every file, by its path below the directory. */
+  readonly all: ReadonlySet<string>;
   readonly envFile?: string;
   readonly override?: string;
 }
@@ -23,6 +28,8 @@ const isDirectory = (path: string) =>
   statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
 const listEntries = (directory: string) =>
   isDirectory(directory) ? readdirSync(directory).sort() : [];
+/** Numbered sites, such as `store-12` and `store-13`, are no misspellings of each other. */
+const digitsOf = (slug: string) => slug.replaceAll(/\D/g, '');
 
 /**
  * Returns each site's files. A label's value never becomes part of a path: the directory's entries are matched with it.
@@ -43,9 +50,25 @@ export function findSiteFiles(
     slugOf,
   );
   const slugs = new Set(sites.map(slugOf));
-  for (const [slug, [name]] of bySlug)
-    if (!slugs.has(slug)) warn(`${nameOfFile(join(root, name))} is ignored: no node has that site`);
+  const lacking = [...slugs].filter((slug) => !bySlug.has(slug));
+  for (const [slug, [name]] of bySlug) {
+    if (slugs.has(slug)) continue;
+    const path = nameOfFile(join(root, name));
+    const meant = lacking.find((one) => isSlipOf(slug, one) && digitsOf(slug) === digitsOf(one));
+    // Otherwise it is a site that has not opened yet, or has closed.
+    if (meant === undefined) warn(`${path} is ignored: no node has that site`);
+    else
+      throw specError(
+        path,
+        `no node has that site: rename it to ${meant}, or create that directory too if both are sites`,
+      );
+  }
   for (const name of entries) {
+    if (slugs.has(slugOf(name)) && !existsSync(join(root, name)))
+      throw specError(
+        nameOfFile(join(root, name)),
+        'the link leads to no directory: restore its target, or remove it',
+      );
     const stem = name.replace(/\.(?:env|ya?ml)$/, '');
     if (stem !== name && slugs.has(slugOf(stem)) && !isDirectory(join(root, name)))
       throw specError(
@@ -55,34 +78,38 @@ export function findSiteFiles(
   }
   return (site: string): SiteFiles => {
     const [name, twin] = bySlug.get(slugOf(site)) ?? [];
-    if (name === undefined) return { directory: join(root, slugOf(site)) };
+    if (name === undefined) return { directory: resolve(root, slugOf(site)), all: new Set() };
     if (twin !== undefined)
       throw specError(nameOfFile(root), `both ${name} and ${twin} match the site: remove one`);
-    const directory = join(root, name);
-    const [override, second] = listEntries(directory).filter((one) => OVERRIDE.test(one));
+    const directory = resolve(root, name);
+    const all = new Set(listSiteFiles(directory));
+    const [override, second] = all.values().filter((one) => OVERRIDE.test(one));
     if (second !== undefined)
       throw specError(nameOfFile(directory), `both ${override} and ${second} exist: remove one`);
-    const envFile = join(directory, '.env');
     return {
       directory,
-      ...(existsSync(envFile) && { envFile }),
+      all,
+      ...(all.has('.env') && { envFile: join(directory, '.env') }),
       ...(override !== undefined && { override: join(directory, override) }),
     };
   };
 }
 
+/** Lays the site's files over those of the project in `folder`. The override is merged, so it replaces nothing. */
+export function overlayOf({ directory, all, override }: SiteFiles, folder: string): Overlay {
+  return (path) => {
+    const name = relative(folder, path);
+    const own = join(directory, name);
+    return all.has(name) && own !== override ? own : undefined;
+  };
+}
+
 /** Gives each secret and config the site's file of the same name, or of the name that its `file` has. */
-export function withSiteBlobs(
-  file: ComposeFile,
-  { directory }: SiteFiles,
-  warn: Warn,
-): ComposeFile {
+export function withSiteBlobs(file: ComposeFile, { directory, all }: SiteFiles): ComposeFile {
   const [secrets, configs] = BLOB_KINDS.map((kind) => {
     const folder = join(directory, kind);
-    const names = listEntries(folder);
-    const unused = new Set(names.filter((name) => !name.startsWith('.')));
     const blobs = Object.entries(file[kind]).map(([key, blob]) => {
-      const name = [key, basename(blob?.file ?? '')].find((one) => names.includes(one));
+      const name = [key, basename(blob?.file ?? '')].find((one) => all.has(`${kind}/${one}`));
       if (name === undefined) {
         const isUsed = Object.values(file.services).some((service) =>
           service[kind]?.some((one) => (typeof one === 'string' ? one : one.source) === key),
@@ -94,7 +121,6 @@ export function withSiteBlobs(
           `no content: create ${nameOfFile(join(folder, key))}, or ${nameOfFile(blob.file)} for all sites`,
         );
       }
-      unused.delete(name);
       const { external, environment: _, content: __, name: shared, ...rest } = blob ?? {};
       const own = {
         ...rest,
@@ -103,10 +129,6 @@ export function withSiteBlobs(
       };
       return [key, own as ComposeBlob] as const;
     });
-    for (const name of unused)
-      warn(
-        `${nameOfFile(join(folder, name))} is ignored: the file defines no such entry under ${kind}`,
-      );
     return Object.fromEntries(blobs);
   });
   return { ...file, secrets: secrets ?? {}, configs: configs ?? {} };
