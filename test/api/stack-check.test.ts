@@ -82,7 +82,9 @@ t.test('a dry run needs the same grants, but no upload', async (t) => {
 });
 
 t.test('an ordinary file needs no grant', async (t) => {
-  t.equal((await (await openSwarm(t))(ORDINARY_FILE)).error, '');
+  // The swarm has a plain network shop_back, which a deployment cannot make internal.
+  const file = ORDINARY_FILE.replace('back: {internal', 'back: {name: shop_inner, internal');
+  t.equal((await (await openSwarm(t))(file)).error, '');
 });
 
 t.test('a service with more rights blocks only the deployments that change it', async (t) => {
