@@ -1,10 +1,10 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { ApiServer } from '../api/index.ts';
-import { AssertionFailed } from '../base/assert.ts';
 import { findLowLimit } from '../base/descriptor-limits.ts';
-import { firstError, toError } from '../base/error.ts';
+import { firstError } from '../base/error.ts';
 import { raiseDescriptorLimits } from '../base/io/descriptor-limits.ts';
+import { surviveDescriptorShortage } from '../base/io/descriptor-shortage.ts';
 import { protectFromOomKiller } from '../base/io/oom-score.ts';
 import { SERVICE_RUN_DIR } from '../base/io/run-directory.ts';
 import { Throttle } from '../base/io/throttle.ts';
@@ -298,15 +298,16 @@ function handleProcessEvents(log: Log, exitCode: ExitCode): void {
       exitCode.request(0);
     });
   }
-  process.on('unhandledRejection', (reason) => {
-    const error = toError(reason);
-    log.error({ error: error.message, stack: error.stack }, 'unhandled rejection');
-    if (error instanceof AssertionFailed) exitCode.request(EXIT_SOFTWARE);
-  });
-  process.on('uncaughtException', (error) => {
-    log.fatal({ error: error.message, stack: error.stack }, 'uncaught exception');
-    exitCode.request(EXIT_SOFTWARE);
-  });
+  // These are the handlers of all commands, which exit on any error.
+  process.removeAllListeners('uncaughtException').removeAllListeners('unhandledRejection');
+  surviveDescriptorShortage(
+    ({ message, stack }) => log.error({ error: message, stack }, 'out of file descriptors'),
+    ({ message, stack }) => {
+      log.fatal({ error: message, stack }, 'uncaught exception');
+      process.stderr.write(`${stack}\n`);
+      process.exit(EXIT_SOFTWARE);
+    },
+  );
 }
 
 /** Prints example commands for an agent that was started in a terminal. */

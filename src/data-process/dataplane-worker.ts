@@ -8,6 +8,7 @@ import {
 } from 'node:worker_threads';
 import { assert } from '../base/assert.ts';
 import { AgentError, errorMessage } from '../base/error.ts';
+import { surviveDescriptorShortage } from '../base/io/descriptor-shortage.ts';
 import { finishThreadStart } from '../base/io/memory-settings.ts';
 import {
   DriverVteps,
@@ -357,6 +358,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
 
 assert(parentPort !== null, 'runs as a worker');
 finishThreadStart();
+surviveDescriptorShortage();
 try {
   run(parentPort, workerData as DataplaneWorkerData);
 } catch (error) {

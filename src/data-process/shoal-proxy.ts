@@ -2,6 +2,7 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { FULL_VERSION } from '../base/io/build-info.ts';
+import { surviveDescriptorShortage } from '../base/io/descriptor-shortage.ts';
 import { finishStart } from '../base/io/memory-settings.ts';
 import { protectFromOomKiller } from '../base/io/oom-score.ts';
 import type { Logger } from '../base/logger.ts';
@@ -215,8 +216,13 @@ process.on('exit', () => rmSync(socketPath, { force: true }));
 process.on('SIGTERM', exit);
 // A service manager may send the agent's reload signal to all processes of the service.
 process.on('SIGHUP', () => {});
-process.on('uncaughtExceptionMonitor', ({ message, stack }) =>
-  log.error({ error: message, stack }, 'uncaught exception'),
+surviveDescriptorShortage(
+  ({ message, stack }) => log.error({ error: message, stack }, 'out of file descriptors'),
+  (error) => {
+    log.error({ error: error.message, stack: error.stack }, 'uncaught exception');
+    process.stderr.write(`${error.stack}\n`);
+    process.exit(1);
+  },
 );
 writeFileSync('/proc/self/comm', 'shoal-proxy');
 protectFromOomKiller();

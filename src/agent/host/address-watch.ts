@@ -1,3 +1,4 @@
+import { networkInterfaces } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
 import { attempt } from '../../base/attempt.ts';
 import type { Logger } from '../../base/logger.ts';
@@ -27,7 +28,10 @@ export function watchNodeAddresses(
     timer = setTimeout(check, delayMs).unref();
   };
   const check = () => {
-    const host = hostAddresses();
+    // An old list would hide the change, and no second event follows.
+    const listed = attempt(networkInterfaces);
+    if (listed === undefined) return checkIn(POLL_MS);
+    const host = hostAddresses(listed);
     const next = followAddresses(current, before, host);
     if (next === undefined && !isMissing)
       log.warn(

@@ -1,6 +1,7 @@
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import ipaddr from 'ipaddr.js';
+import { isDescriptorShortage } from '../../base/io/descriptor-shortage.ts';
 import { isInSubnet } from '../../base/ip-address.ts';
 import { EGRESS_BRIDGE, INGRESS_IFNAME } from '../../dataplane/host/index.ts';
 import { findRoute, Netlink, queryAddresses, queryLink } from '../../dataplane/io/index.ts';
@@ -13,7 +14,7 @@ const isAgentLink = (name: string) => name === EGRESS_BRIDGE || name === INGRESS
  * other hosts cannot reach them. Such interfaces may be left over from an agent that was killed. Floating addresses
  * are left out too, because they move to other hosts.
  */
-export function hostAddresses(interfaces = networkInterfaces()): readonly HostAddress[] {
+export function hostAddresses(interfaces = listInterfaces()): readonly HostAddress[] {
   const usable = Object.entries(interfaces).filter(([name]) => !isAgentLink(name));
   // Only an address without a subnet can be floating, and most hosts have none.
   const mayFloat = usable.some(([, addresses = []]) =>
@@ -123,4 +124,16 @@ export function interfacesToward(peers: readonly string[], source: string): stri
     .map((index) => (index === 0 ? '' : (queryLink(netlink, index)?.name ?? '')))
     .filter((name) => !isAgentLink(name))
     .toArray();
+}
+
+let lastListed: ReturnType<typeof networkInterfaces> | undefined;
+
+/** Listing needs a socket. Without a free file descriptor the last list stands, so that periodic work goes on. */
+function listInterfaces(): ReturnType<typeof networkInterfaces> {
+  try {
+    lastListed = networkInterfaces();
+  } catch (error) {
+    if (lastListed === undefined || !isDescriptorShortage(error)) throw error;
+  }
+  return lastListed;
 }

@@ -49,8 +49,9 @@ export class CoreDriver<Input, Ready> {
       }
     } finally {
       this.#running = false;
+      // The core's timers go on after an effect has failed, as for lack of a file descriptor.
+      this.#schedule();
     }
-    this.#schedule();
   }
 
   /** No steps or effects follow. */

@@ -3,6 +3,17 @@ const INTERVAL_MS = 2000;
 const checks = new Set<{ readonly run: () => void; ticks: number; readonly ticksPerRun: number }>();
 let timer: NodeJS.Timeout | undefined;
 
+/** A check that throws must not keep the later ones from running. Its error is still uncaught. */
+function runAlone(run: () => void): void {
+  try {
+    run();
+  } catch (error) {
+    queueMicrotask(() => {
+      throw error;
+    });
+  }
+}
+
 /**
  * Calls `run` every two seconds, the first time possibly sooner. All callers share one timer: waking an idle thread costs
  * more than most checks.
@@ -14,7 +25,7 @@ export function addHousekeeping(run: () => void, intervalMs = INTERVAL_MS): () =
   const check = { run, ticks: 0, ticksPerRun: Math.ceil(intervalMs / INTERVAL_MS) };
   checks.add(check);
   timer ??= setInterval(() => {
-    for (const each of checks) if (++each.ticks % each.ticksPerRun === 0) each.run();
+    for (const each of checks) if (++each.ticks % each.ticksPerRun === 0) runAlone(each.run);
   }, INTERVAL_MS).unref();
   return () => {
     checks.delete(check);

@@ -1,6 +1,7 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { assert } from '../../base/assert.ts';
 import { errorMessage } from '../../base/error.ts';
+import { surviveDescriptorShortage } from '../../base/io/descriptor-shortage.ts';
 import { nowMs } from '../../base/io/driver.ts';
 import { finishThreadStart } from '../../base/io/memory-settings.ts';
 import { recheck, setSourceChooser } from '../../base/io/peer-sockets.ts';
@@ -48,6 +49,7 @@ const roundTrips = new Map<MemberId, RoundTrip>();
 
 const port = parentPort;
 assert(port !== null, 'runs as the entry point of a worker');
+surviveDescriptorShortage();
 const post = (message: FromSwimWorker): void => port.postMessage(message);
 
 async function run(): Promise<void> {

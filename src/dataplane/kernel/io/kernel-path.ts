@@ -1,6 +1,8 @@
 import { once } from 'node:events';
 import { closeSync, openSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '../../../base/error.ts';
+import { isDescriptorShortage } from '../../../base/io/descriptor-shortage.ts';
 import { OperationQueue } from '../../../base/io/operation-queue.ts';
 import type { HostState } from '../../host/index.ts';
 import {
@@ -50,6 +52,7 @@ import { type VethRequest, Veths } from './veths.ts';
  */
 const SETTLE_MS = 30_000;
 const SETTLE_CHECK_INTERVAL_MS = 100;
+const SHORTAGE = { retryMs: 1_000, attemptsMax: 120 };
 /** Netlink does not announce every change of a route, such as a learned path MTU. */
 const REFRESH_INTERVAL_MS = 30_000;
 /** Route changes come in bursts. */
@@ -474,7 +477,15 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
 
   #queue(step: (netlink: Netlink) => Promise<unknown>): void {
     void this.#steps.run(async () => {
-      if (!this.#isFrozen) await withNetlink(undefined, step).catch((error) => this.#fail(error));
+      // A failure bypasses the kernel path until a restart, which a passing lack of descriptors should not cause.
+      for (let attempts = 1; !this.#isFrozen; attempts++)
+        try {
+          return void (await withNetlink(undefined, step));
+        } catch (error) {
+          if (!isDescriptorShortage(error) || attempts === SHORTAGE.attemptsMax)
+            return this.#fail(error);
+          await delay(SHORTAGE.retryMs);
+        }
     });
   }
 }
