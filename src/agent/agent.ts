@@ -11,7 +11,6 @@ import { Throttle } from '../base/io/throttle.ts';
 import { plannedDataPathDriver, plannedIngressDriver } from '../data-process/driver-info.ts';
 import { detachFromService } from '../data-process/systemd/placement.ts';
 import { migrateNode } from '../migrate/node.ts';
-import { labelWarnings } from '../model/label-problems.ts';
 import { PreflightError } from '../model/preflight-error.ts';
 import { createProblem, formatProblem } from '../model/problem-texts.ts';
 import { createBackend } from './api/backend.ts';
@@ -179,9 +178,7 @@ async function runLocked(
     ingressDriver: plannedIngressDriver(config),
     warnings: [
       ...tcpWarnings(config),
-      ...[...labelWarnings('agent', config.labels), ...limitProblems.map(formatProblem)].map(
-        (text) => `WARNING: ${text}`,
-      ),
+      ...limitProblems.map((problem) => `WARNING: ${formatProblem(problem)}`),
     ],
     node,
     classic: tools.classic,

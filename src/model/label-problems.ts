@@ -73,9 +73,6 @@ export function listLabelMistakes(scope: Place, labels: Labels): LabelMistake[] 
   return [...unread, ...invalid];
 }
 
-export const labelWarnings = (scope: LabelScope, labels: Labels): string[] =>
-  listLabelMistakes(scope, labels).map((one) => one.describe());
-
 /** Returns `undefined` for an empty list. */
 export function describeMistakes(
   mistakes: readonly Pick<LabelMistake, 'describe'>[],
