@@ -978,11 +978,11 @@ t.test('warns of changes to networks that exist', async (t) => {
   const subnet = (cidr: string) => `{ipam: {config: [{subnet: "${cidr}"}]}}`;
   const vni = 'com.docker.network.driver.overlay.vxlanid_list';
   const rows = [
-    ['{}', '{internal: true}', /st_n exists .*\(internal is false, not true\).*stack rm st'/],
+    ['{internal: true}', '{}', /st_n exists .*\(internal is true, not false\).*stack rm st'/],
     ['{attachable: true}', '{}', /\(attachable is true, not false\)/],
     ['{}', '{enable_ipv6: true}', /\(enable_ipv6 is false, not true\)/],
-    ['{}', '{driver_opts: {encrypted: ""}}', /\(encrypted is false, not true\)/],
-    ['{driver_opts: {a: 1}}', '{driver_opts: {a: 2}}', /\(driver_opts.a is '1', not '2'\)/],
+    ['{driver_opts: {encrypted: ""}}', '{}', /\(encrypted is true, not false\)/],
+    [`{driver_opts: {${vni}: 1}}`, `{driver_opts: {${vni}: 2}}`, /_list is '1', not '2'\)/],
     ['{}', '{labels: {a: b}}', /\(labels.a is not set, not 'b'\)/],
     [subnet('10.1.0.0/24'), subnet('10.2.0.0/24'), /\(it has no subnet 10.2.0.0\/24\)/],
     [subnet('fd00::/64'), subnet('FD00:0::/64'), undefined],

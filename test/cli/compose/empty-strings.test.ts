@@ -88,7 +88,7 @@ networks:
   own:
     name: named
     driver: overlay
-    driver_opts: {o: v}
+    driver_opts: {com.docker.network.bridge.name: v}
     internal: true
     attachable: true
     labels: {l: v}
