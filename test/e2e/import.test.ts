@@ -116,12 +116,20 @@ t.test('takes over a Docker Swarm on the same host and engine', { skip }, async 
   const closing = 'DOCKER-USER -i eth9 -p tcp --dport 80 -j DROP'.split(' ');
   await run(onHost('iptables', '-N', 'DOCKER-USER'));
   await must(onHost('iptables', '-I', ...closing));
-  t.match(await importing('--secrets', dir, '--dry-run'), {
-    code: 0,
-    stdout: /db +create +starts at cutover/,
+  const plan = ['--secrets', dir, '--dry-run'];
+  const passes = { code: 0, stdout: /db +create +starts at cutover/, stderr: /^$/ };
+  t.match(await importing(...plan), passes, 'an import alone opens nothing');
+  t.match(await importing('--secrets', dir, '--cutover'), {
+    code: 1,
     stderr:
-      /^WARNING: .* DOCKER-USER \(iptables\) would close 5000\/tcp \(db\) to .*: run 'iptables -I INPUT -p tcp --dport 5000 -i eth9 -j DROP', and save the rules\n$/,
+      /^error: .* DOCKER-USER \(iptables\) would close 5000\/tcp \(db\) to .*: run 'iptables -I INPUT -p tcp --dport 5000 -i eth9 -j DROP', and save the rules\n.*nothing was moved/,
   });
+  t.match(await importing(...plan, '--cutover', 'web'), passes, 'another service may move');
+  t.match(await importing(...plan, '--ignore-docker-user', '--cutover'), passes);
+  const printed = 'INPUT -p tcp --dport 5000 -i eth9 -j DROP'.split(' ');
+  await must(onHost('iptables', '-I', ...printed));
+  t.match(await importing(...plan, '--cutover'), passes, 'the printed rule is enough');
+  await must(onHost('iptables', '-D', ...printed));
   await must(onHost('iptables', '-D', ...closing));
   t.equal(await here('config ls -q'), '');
   t.has(await importing('--secrets', dir), { code: 0, stderr: '' });

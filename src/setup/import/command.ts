@@ -23,6 +23,7 @@ export function addImportCommand(program: ShoalCommand): void {
       '--cutover [services...]',
       'then move published ports and exclusive services here, one service at a time (default: all)',
     )
+    .option('--ignore-docker-user', 'also move ports that a node may close only in DOCKER-USER')
     .option('--wait-timeout <duration>', 'timeout for each step of a cutover', '300s')
     .option(...REGISTRY_AUTH_FLAG)
     .examples(

@@ -17,7 +17,7 @@ import { type Inventory, listServiceNetworks } from './core/inventory.ts';
 import { areTied, selectMoves, tiedTo, waitingOf } from './core/moves.ts';
 import { type ImportStep, planImport, type ServiceMove } from './core/plan.ts';
 import { Cutover, type Sockets } from './cutover.ts';
-import { warnOfDockerUser } from './firewall.ts';
+import { checkDockerUser } from './firewall.ts';
 import { checkMoves } from './preflight.ts';
 import { blockRefused } from './refusals.ts';
 
@@ -25,7 +25,8 @@ const SECRET_BYTES_MAX = 500 * 1024;
 
 type LoginOf = (image: string) => string | undefined;
 
-interface ImportFlags extends SocketFlags<'dryRun' | 'withRegistryAuth', 'secrets'> {
+interface ImportFlags
+  extends SocketFlags<'dryRun' | 'withRegistryAuth' | 'ignoreDockerUser', 'secrets'> {
   readonly from: string;
   readonly exclusive?: readonly string[];
   readonly cutover?: true | readonly string[];
@@ -81,7 +82,7 @@ export async function runImport(flags: ImportFlags): Promise<void> {
     );
   const waiting = waitingOf(steps);
   const moves = cutover === undefined ? [] : selectMoves(steps, named);
-  await warnOfDockerUser(here, source);
+  if (!flags.ignoreDockerUser) await checkDockerUser(here, source, moves);
   if (flags.dryRun) return;
 
   await apply(here, steps, loginOf);
