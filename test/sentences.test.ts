@@ -42,6 +42,7 @@ const FOREIGN: Readonly<Record<string, readonly string[]>> = {
   'features/classic/io/placer.ts': ['no such image'],
   'gameday/core/command-outcome.ts': ['not found', 'syntax error'],
   'migrate/host.ts': ['policy drop'],
+  'runtime/host/io/denials.ts': ['permission denied'],
   'setup/package.ts': ['env node'],
   'setup/supply.ts': ['docker run'],
 };

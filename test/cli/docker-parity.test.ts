@@ -7,8 +7,12 @@ import { namesOf, resolveCommand } from '../../src/cli/command-tree.ts';
 import { splitWords } from '../../src/cli/compose/words.ts';
 import { FILTER_KEYS, type FilterKind } from '../../src/cli/format/filters.ts';
 import { makeProgram } from '../../src/commands.ts';
-import type { TaskObject } from '../../src/model/service-model.ts';
+import { isHostImage } from '../../src/model/host-image.ts';
+import { firstDelayMs, hasExplicitDelay } from '../../src/model/restart-delay.ts';
+import type { ServiceSpec, TaskObject } from '../../src/model/service-model.ts';
+import { canonicalJson, normalEndpoint, normalTask } from '../../src/model/spec-changes.ts';
 import type { TaskId } from '../../src/model/swarm-model.ts';
+import { resolveUpdate } from '../../src/model/update-config.ts';
 import { AT_MS } from '../api/fake-backend.ts';
 import { serve } from '../api/harness.ts';
 import { run } from '../e2e/support/process.ts';
@@ -251,6 +255,97 @@ t.test('asks for what docker asks for', { skip }, async (t) => {
     };
     t.strictSame(await asked('ours', shoal), await asked('theirs'), line);
   }
+});
+
+/** What the managers and a node make of a spec. */
+function describeEffect(spec: ServiceSpec): Record<string, string> {
+  const { container, ...task } = normalTask(spec.task);
+  const { restart } = spec.task;
+  const { condition = 'any', maxAttempts = 0, windowMs = 0 } = restart ?? {};
+  const effect = {
+    ...container,
+    init: container.init ?? isHostImage(container.image),
+    ...task,
+    restart: { condition, maxAttempts, windowMs, delayMs: firstDelayMs(restart) },
+    hasExplicitDelay: hasExplicitDelay(spec.task),
+    mode: spec.mode,
+    serviceLabels: spec.labels,
+    endpoint: normalEndpoint(spec.endpoint),
+    ...Object.fromEntries(
+      (['update', 'rollback'] as const).flatMap((kind) =>
+        Object.entries(resolveUpdate(spec, kind)).map(([key, one]) => [`${kind}.${key}`, one]),
+      ),
+    ),
+  };
+  return Object.fromEntries(Object.entries(effect).map(([key, one]) => [key, canonicalJson(one)]));
+}
+
+const SITE = '--label shoal.http.host=a.test --network mesh';
+const JOB = '--mode replicated-job';
+/** Each line sets few flags, so that docker fills in the rest of their group. */
+const SPARSE_FLAGS = [
+  ...['', '--init', '--mode global', '--mode global-job', JOB, SITE, '--endpoint-mode dnsrr'],
+  ...['--replicas 3', '--replicas 0', '--replicas 3 --max-concurrent 2'].map(
+    (one) => `${JOB} ${one}`,
+  ),
+  ...[`${JOB} --max-concurrent 2`, `${JOB} --restart-delay 1s`, `${JOB} -l shoal.schedule=@daily`],
+  ...['condition on-failure', 'delay 1s', 'max-attempts 2', 'window 1m'].map(
+    (one) => `--restart-${one}`,
+  ),
+  ...['parallelism 0', 'delay 1s', 'monitor 0s', 'order start-first', 'failure-action continue']
+    .concat('max-failure-ratio 0.5')
+    .flatMap((one) => [`--update-${one}`, `--rollback-${one}`]),
+  ...['--health-cmd true', '--health-interval 2s', '--health-retries 2', '--no-healthcheck'],
+  ...['--limit-cpu 1', '--limit-pids 9', '--reserve-memory 9M', '--replicas-max-per-node 1'],
+  ...['--stop-grace-period 0s', '--oom-score-adj 0', '--dns 10.0.0.2', '--log-driver local'],
+  ...['src=a,dst=/a', 'type=tmpfs,dst=/a', 'type=bind,src=/a,dst=/a', 'dst=/a,volume-nocopy']
+    .concat('type=tmpfs,dst=/a,tmpfs-size=1m', 'type=bind,src=/a,dst=/a,bind-propagation=rslave')
+    .map((one) => `--mount ${one}`),
+  ...['-p 80', '-p target=80,mode=host', '--network mesh', '--secret pass', '--config site'],
+];
+
+t.test('the same command line has the same effect', { skip }, async (t) => {
+  const clis = await both(t);
+  await populate(clis);
+  const specOf = (name: string) =>
+    clis.backend.serviceObjects.find(({ spec }) => spec.name === name)!.spec;
+  let count = 0;
+  /** Runs the lines with both CLIs on a new service each, and returns the settings that differ. */
+  const compare = async (...lines: string[]) => {
+    const effects = [undefined, clis.shoal].map(async (cli) => {
+      const name = `s${count++}`;
+      for (const line of lines) await clis.must(line.replace('NAME', name), cli);
+      return describeEffect(specOf(name));
+    });
+    const [theirs = {}, ours = {}] = await Promise.all(effects);
+    return Object.keys({ ...theirs, ...ours })
+      .filter((key) => (theirs[key] ?? '') !== (ours[key] ?? ''))
+      .map((key) => `${key}: ${theirs[key]} for ${ours[key]}`);
+  };
+  const create = (flags: string, image = 'host') =>
+    `service create -d --no-resolve-image --name NAME ${flags} ${image} run`;
+  const update = (flags: string) => `service update -d --no-resolve-image ${flags} NAME`;
+
+  t.strictSame(await compare(create('', 'nginx:1')), [], 'a container');
+  for (const flags of SPARSE_FLAGS) t.strictSame(await compare(create(flags)), [], flags);
+  for (const flags of ['--init=false', '--force', '--restart-window 1m', '--update-delay 1s'])
+    t.strictSame(await compare(create(''), update(flags)), [], `update ${flags}`);
+
+  // These are no zero values. A user who names them must be obeyed, so the manual mentions them.
+  t.strictSame(await compare(create(`${SITE} --update-delay 1s`)), [
+    'update.failureAction: "pause" for "rollback"',
+    'update.order: "stop-first" for "start-first"',
+    'rollback.order: "stop-first" for "start-first"',
+  ]);
+
+  const file = join(clis.folder, 'compose.yml');
+  writeFileSync(file, 'services: {a: {image: host, init: false}, b: {image: host}}');
+  await clis.must(`stack deploy --resolve-image never -c ${file} file`);
+  t.strictSame(
+    ['file_a', 'file_b'].map((name) => specOf(name).task.container.init),
+    [false, undefined],
+    'a file has only what the user has set',
+  );
 });
 
 t.test('connects, prunes and unlocks with the requests of docker', { skip }, async (t) => {

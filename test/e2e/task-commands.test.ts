@@ -66,7 +66,7 @@ t.test('exec, port-forward and rebalance', { skip, timeout: 240_000 }, async (t)
   const db = `--name db --network mesh ${quick} --constraint node.hostname==node2 -e TASK={{.Task.ID}}`;
   await Promise.all([
     must(shoal(`service create ${web} host shoal hello`)),
-    must(shoal(`service create ${db} host`, process.execPath, '-e', SERVER)),
+    must(shoal(`service create ${db} --user root host`, process.execPath, '-e', SERVER)),
     must(
       shoal(
         'service create --name open --network host --constraint node.hostname==node2 host sleep 999',
@@ -103,7 +103,9 @@ t.test('exec, port-forward and rebalance', { skip, timeout: 240_000 }, async (t)
       run(shoal(`service exec ${task}`, ...command));
     const create = async (n: number) => {
       const placed = `--name member${n} --constraint node.hostname==node${n}`;
-      await must(shoal(`service create ${flags} ${placed} host`, process.execPath, '-e', SERVER));
+      await must(
+        shoal(`service create ${flags} ${placed} --user root host`, process.execPath, '-e', SERVER),
+      );
       return until(`member${n} has started`, EVENT_TIMEOUT_MS, async () => {
         const { code, stdout } = await exec(`member${n}`, 'printenv', 'TASK');
         return code === 0 && stdout.trim();
@@ -259,7 +261,7 @@ t.test('exec, port-forward and rebalance', { skip, timeout: 240_000 }, async (t)
   });
 
   await t.test('a forwarded connection is reset when its node is lost', async (t) => {
-    await must(shoal(`service create ${db} host`, process.execPath, '-e', SERVER));
+    await must(shoal(`service create ${db} --user root host`, process.execPath, '-e', SERVER));
     const { running, open } = await forward(t, 'db', ECHO);
     const connection = open(ECHO);
     connection.write('x');

@@ -233,7 +233,7 @@ export function addServiceCommands(program: ShoalCommand): void {
     .description('Create a service')
     .examples(
       'shoal service create --name web --replicas 3 -p 8080:80 --network mesh nginx:1.27',
-      'shoal service create --name hi --user nobody -p 8081:8080 host shoal hello',
+      'shoal service create --name hi -p 8081:8080 host shoal hello',
     )
     .agentAction(create);
 

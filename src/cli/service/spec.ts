@@ -167,7 +167,10 @@ export function updateOf(flags: SpecFlags, kind: 'update' | 'rollback'): Json | 
 }
 
 function modeOf({ mode, replicas, maxConcurrent }: ServiceFlags): Json {
-  const converted = convertMode(mode, count(replicas, 'replicas'), '--mode', '--replicas');
+  // As in Docker, a job without a total runs as many tasks as may run concurrently.
+  const total = mode === 'replicated-job' ? count(maxConcurrent, 'max-concurrent') : undefined;
+  const tasks = count(replicas, 'replicas') ?? total;
+  const converted = convertMode(mode, tasks, '--mode', '--replicas');
   const job = converted['ReplicatedJob'];
   if (!job || maxConcurrent === undefined) return converted;
   return { ReplicatedJob: { ...job, MaxConcurrent: numberOf(maxConcurrent, 'max-concurrent') } };

@@ -50,6 +50,7 @@ import {
   withDefaults,
 } from '../../core/service-spec.ts';
 import { StackFiles } from '../../core/stack-files.ts';
+import { withoutZeroValues } from '../../core/zero-values.ts';
 import { badRequest, conflict } from '../../wire/errors.ts';
 import { goText } from '../../wire/go-json.ts';
 import { assertNotRedacted, isOwnObject, showLabels, showSpec } from '../../wire/redact.ts';
@@ -181,7 +182,9 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   }
 
   async function create(call: Call): Promise<Reply> {
-    const spec = withLabelPatterns(await specOf(call));
+    const spec = withLabelPatterns(
+      withoutZeroValues(await specOf(call), call.header('user-agent')),
+    );
     const auth = authOf(call);
     for (let attempt = 1; ; attempt++) {
       const named = spec.name === '' ? { ...spec, name: randomName(randomInt) } : spec;
