@@ -178,8 +178,7 @@ Version: ${version.replace('-', '~')}-${revision}${commit && `+${commit}`}
 Architecture: ${architecture.debian}
 Maintainer: ${process.env['DEBFULLNAME'] ?? 'Shoal authors'} <${process.env['DEBEMAIL'] ?? 'root@localhost'}>
 Installed-Size: ${files.reduce((sum, { bytes }) => sum + Math.ceil(bytes.length / 1024), 0)}
-Depends: ${[...node, ...formatNeeds(needs), 'iproute2'].join(', ')}
-Recommends: nftables
+Depends: ${[...node, ...formatNeeds(needs), 'iproute2', 'nftables'].join(', ')}
 Suggests: docker.io | docker-ce | podman
 Section: admin
 Priority: optional

@@ -232,7 +232,7 @@ export interface AgentCalls {
   claimRejected(kind: ClaimKind, nodeId: string): void;
   /** The interface was deleted by another program. The new one has its addresses, but no routes. */
   linkRecreated(id: string): void;
-  /** The host has got its first firewall tool, or nftables in addition to iptables. */
+  /** The host has got nftables. */
   firewallInstalled(): void;
 }
 

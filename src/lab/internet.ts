@@ -19,7 +19,7 @@ function listLoopbackResolvers(): readonly string[] {
 }
 
 export function listInternetPrograms(): readonly string[] {
-  return ['slirp4netns', ...(listLoopbackResolvers().length > 0 ? ['nft'] : [])];
+  return ['slirp4netns', 'nft'];
 }
 
 const uplinkDirOf = (dataDir: string): string => `${dataDir}-uplink`;

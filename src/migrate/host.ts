@@ -12,6 +12,7 @@ import {
   isEgressPort,
   LOOPBACK_INDEX,
   listChains,
+  writeChain,
 } from '../dataplane/host/index.ts';
 import {
   CLIENT_TABLE,
@@ -66,6 +67,14 @@ async function removeEgressRules(subnet: string): Promise<void> {
     `-o ${bridge} -j DROP`,
   ]);
   await deleteRules('nat', 'POSTROUTING', [`-s ${subnet} ! -o ${bridge} -j MASQUERADE`]);
+  for (const [table, parent] of [
+    ['mangle', 'PREROUTING'],
+    ['nat', 'POSTROUTING'],
+  ] as const) {
+    const place = { program: 'iptables', table, parent, name: 'SHOAL-OUT' };
+    if ((await listChains(place))?.includes(`-N ${place.name}`))
+      await writeChain({ kind: 'chain', ...place, position: 'first', rules: [] }, false);
+  }
 }
 
 /** Deletes the rules in one step, and only if all are present: some of them alone are the operator's. */

@@ -71,8 +71,6 @@ type Unserved = { port: number; service: string };
 type Unencrypted = { network: string; node: string };
 /** Describes a host without a working nft. */
 export interface FirewallGap {
-  /** `old_rules`: the host has no tool, but the kernel still has the tables that nft loaded. */
-  readonly fallback: 'iptables' | 'old_rules' | 'none';
   /** Set if nft is installed. */
   readonly nftError?: string;
 }
@@ -133,17 +131,12 @@ const switchOf = (networks: readonly string[]) =>
     : 'the last change of encryption';
 const unserved = (ports: readonly Unserved[]) =>
   `the proxy accepts connections to ${ports.map(({ port, service }) => `${port}/tcp (published by ${service})`).join(', ')}, but reaches no task`;
-const brokenNft = (error: string) => `nft cannot load rules (${error})`;
-const withoutFirewall = ({ fallback, nftError }: FirewallGap) =>
-  `${nftError === undefined ? 'neither nftables nor iptables is installed' : `${brokenNft(nftError)} and iptables is not installed`}, so ${
-    fallback === 'old_rules'
-      ? 'the remaining firewall rules cannot be updated or restored, and new tasks may lack egress and have their unpublished ports open on the ingress network'
-      : 'tasks can forge overlay traffic through the data port, unpublished ports are open on the ingress network, and tasks have no egress'
-  }`;
-const installFirewall = ({ nftError }: FirewallGap) =>
+const describeGap = ({ nftError }: FirewallGap) =>
+  nftError === undefined ? 'nftables is not installed' : `nft cannot load rules (${nftError})`;
+const installNftables = ({ nftError }: FirewallGap) =>
   nftError === undefined
     ? 'install the package nftables'
-    : 'reinstall the package nftables, or install the package iptables if the kernel lacks nftables';
+    : 'reinstall the package nftables, or boot a kernel that has nftables';
 const retriedAfter = (missingTool: string | undefined) =>
   `${missingTool === undefined ? 'fix that cause' : `install ${missingTool}`}; the agent retries within a minute`;
 const turnOff = (link: string, features: string) =>
@@ -314,19 +307,17 @@ export const createProblem = defineProblems({
     text: `tasks of service ${f.service} have no egress, because its shoal.reach cannot be enforced`,
     remedy: `install the package nftables; if this stays for a minute, run 'shoal service update --force ${f.service}', which reports the cause`,
   }),
-  'host_state/no_nftables': ({ gap: { nftError } }: { gap: FirewallGap }) => ({
-    severity: 'note',
-    text: `${nftError === undefined ? 'nftables is not installed' : brokenNft(nftError)}, so unpublished ports are open on the ingress network, to its tasks and to this host's users`,
-    remedy: `${nftError === undefined ? 'install the package nftables' : 'reinstall the package nftables, or boot a kernel that has nftables'}; the agent applies its rules within a minute`,
-  }),
-  'data_port_open/no_firewall': ({ gap }: { gap: FirewallGap }) => ({
-    text: withoutFirewall(gap),
-    remedy: `${installFirewall(gap)}; the agent applies its rules within a minute`,
+  ...withLinks(() => ({ explains: ['starts'] }), {
+    'host_state/no_nftables': ({ gap }: { gap: FirewallGap }) => ({
+      severity: 'failure',
+      text: `${describeGap(gap)}, so the node cannot isolate tasks, and starts none`,
+      remedy: `${installNftables(gap)}; the node continues within a minute`,
+    }),
   }),
   'data_port_open/lab': ({ gap }: { gap: FirewallGap }) => ({
     severity: 'note',
-    text: withoutFirewall(gap),
-    remedy: `this lab is isolated, so only its own tasks are affected; to get the rules of a real host, ${installFirewall(gap)}`,
+    text: `${describeGap(gap)}, so tasks can forge overlay traffic through the data port, unpublished ports are open on the ingress network, and tasks have no egress`,
+    remedy: `only this lab's tasks are affected; to get the rules of a real host, ${installNftables(gap)}`,
   }),
   'host_state/contested': (f: { name: string; owner: string }) => ({
     text: `another program keeps undoing the ${f.name} (${f.owner}), so the agent restores it less often`,

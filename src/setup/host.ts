@@ -142,6 +142,10 @@ export class Host implements SurveyedHost {
     await this.#run(`the installation of ${name}`, scripts.libraryScript(name), STEP_MS_MAX);
   }
 
+  async installNftables(): Promise<void> {
+    await this.#run('the installation of nftables', scripts.NFTABLES, STEP_MS_MAX);
+  }
+
   async installEngine(engine: EnginePackage): Promise<void> {
     await this.#run(
       `the installation of ${engine.name}`,

@@ -58,6 +58,7 @@ async function install(): Promise<void> {
   const { CONFIG_FILE_DEFAULT, loadConfig } = await import('../agent/host/config.ts');
   // Check the configuration before a running agent is restarted.
   const { socket } = loadConfig({});
+  await installNftables();
   const root = packageRoot();
   if (!existsSync(CONFIG_FILE_DEFAULT))
     cpSync(join(root, 'packaging/agent.json'), CONFIG_FILE_DEFAULT);
@@ -72,6 +73,16 @@ async function install(): Promise<void> {
   console.log(
     `The agent is running. Next:\n  export DOCKER_HOST=unix://${socket}\n  shoal ${isMember ? 'status' : 'swarm init'}`,
   );
+}
+
+async function installNftables(): Promise<void> {
+  const env = { ...process.env, PATH: `${SYSTEM_PATH.join(':')}:${process.env['PATH']}` };
+  const sh = (script: string) => spawnSync('sh', ['-ec', script], { env, encoding: 'utf8' });
+  if (sh('command -v nft').status === 0) return;
+  console.log('Installing nftables, which tasks need');
+  const { status, stderr } = sh((await import('./scripts.ts')).NFTABLES);
+  if (status !== 0)
+    throw toolFailed('nft', `${stderr.trim()}: install nftables, and repeat this command`);
 }
 
 /** A unit of the .deb, for a tree at `root` and a Node that systemd's PATH may not contain. */

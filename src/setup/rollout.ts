@@ -152,10 +152,11 @@ export class Rollout {
     for (const [{ name, facts }, one] of assigned) {
       const library = findLibatomicPackage(facts, one);
       if (library) this.progress.event(`note: ${name} will get ${library}, which Node needs`);
+      if (facts.lacksNft) this.progress.event(`note: ${name} will get nftables, which tasks need`);
     }
   }
 
-  /** Uploads and verifies the packages, and installs libatomic where it is missing. That changes nothing that runs. */
+  /** Uploads and verifies the packages, and installs libatomic and nftables where they are missing. That restarts nothing. */
   async stage(assigned: ReadonlyMap<Host, Package>): Promise<void> {
     if (assigned.size === 0) return;
     this.progress.event(`Uploading to ${counted(assigned.size, 'host')}`);
@@ -164,6 +165,7 @@ export class Rollout {
     await this.each([...assigned], async ([host, one]) => {
       const library = findLibatomicPackage(host.facts, one);
       if (library) await host.installLibrary(library);
+      if (host.facts.lacksNft) await host.installNftables();
       await host.stage(one, (bytes) => {
         sentBytes += bytes;
         this.progress.status(`uploaded ${formatBytes(sentBytes)} of ${formatBytes(totalBytes)}`);

@@ -63,6 +63,7 @@ say connection "$1"
 say missing "$(for name in ${PROGRAMS.join(' ')}; do command -v $name >/dev/null || echo $name; done)"
 cached=$(ldconfig -p | grep -E 'x86-64|AArch64')
 say missing-libraries "$(for name in ${[...LIBRARIES.keys()].join(' ')}; do case $cached in '' | *"$name ("*) ;; *) echo $name; esac; done)"
+say nft "$(if ! command -v nft >/dev/null; then echo missing; elif ! nft list tables >/dev/null; then echo broken; fi)"
 say systemd "$(ls -d /run/systemd/system)"
 say tun "$(ls /dev/net/tun)"
 say apt "$(command -v apt-get)"
@@ -170,6 +171,10 @@ export const libraryScript = (name: string) =>
   uninterrupted(`if command -v apt-get >/dev/null; then
       ${APT} ${name} >/dev/null 2>&1 || { apt-get update >/dev/null 2>&1 || true; ${APT} ${name}; }
     else dnf install -qy ${name}; fi`);
+
+/** Neither distribution enables the package's service, so the host's rules stay as they are. */
+export const NFTABLES = `${libraryScript('nftables')}
+nft list tables >/dev/null`;
 
 /** Starts the staged release as the service, and deletes all others but the previous one. */
 export function installScript(facts: PackageFacts, sha256: string): string {

@@ -8,27 +8,31 @@ import { until } from '../support/until.ts';
 import { shoalArgv, TestLab } from './support/lab.ts';
 
 const skip = skipUnless('lab', 'nft', 'iptables', 'curl');
-const TEXT =
-  'neither nftables nor iptables is installed, so tasks can forge overlay traffic through the data port, unpublished ports are open on the ingress network, and tasks have no egress';
-const REMEDY = 'install the package nftables; the agent applies its rules within a minute';
+const TEXT = 'nftables is not installed, so the node cannot isolate tasks, and starts none';
 
-/** Starts a node with only these firewall programs, and two services with published ports. */
-async function startHost(t: Test, programs: readonly string[]) {
+/** Starts a lab's node without firewall programs, and two services with published ports. */
+async function startHost(t: Test) {
   const tools = hideFirewallTools(t);
-  tools.install(...programs);
-  // Without the lab's variable the agent behaves as on a real host.
-  const command = ['env', '-u', 'SHOAL_LAB_NODE', `PATH=${tools.path}`, ...shoalArgv];
+  const command = ['env', `PATH=${tools.path}`, ...shoalArgv];
   const lab = await TestLab.up(t, { nodes: 1, command });
   const shoal = (...args: string[]) => lab.on('node1', ...shoalArgv, ...args);
   // Each task listens on a port that it does not publish.
-  const both = ['sh', '-c', '"$@" hello 81 & exec "$@" hello 80', 'sh', ...shoalArgv];
+  const both = [
+    '--user=root',
+    'host',
+    'sh',
+    '-c',
+    '"$@" hello 81 & exec "$@" hello 80',
+    'sh',
+    ...shoalArgv,
+  ];
   const ports = ['-p', '8080:80', '-p', '8053:53/udp'];
-  await shoal('service', 'create', '--name', 'open', ...ports, 'host', ...both);
-  await shoal('service', 'create', '--name', 'peer', '-p', '8082:80', 'host', ...both);
+  await shoal('service', 'create', '--name', 'open', ...ports, ...both);
+  await shoal('service', 'create', '--name', 'peer', '-p', '8082:80', ...both);
 
   const listProblems = async () =>
     (JSON.parse(await shoal('status', '--json')) as Overview).problems
-      .filter(({ severity }) => severity !== 'note')
+      .filter(({ severity, code }) => severity !== 'note' || code === 'data_port_open')
       .map(({ code, severity, summary, remedy }) => ({ code, severity, summary, remedy }));
   const listFindings = async () =>
     (await lab.shoal('node1', 'doctor')).stdout.match(/^(?:WARNING|FAILURE).*/gm) ?? [];
@@ -38,7 +42,7 @@ async function startHost(t: Test, programs: readonly string[]) {
       .split('\n')
       .map((line) => JSON.parse(line))
       .filter(({ level }) => level === 'warn' || level === 'error')
-      .map(({ msg, problem, remedy }) => [msg, problem, remedy]);
+      .map(({ msg }) => msg);
   const hasEgressLink = async (service: string) =>
     /inet 172\./.test(await shoal('service', 'exec', service, '--', 'ip', '-4', 'address'));
   const [, address] =
@@ -62,7 +66,7 @@ async function startHost(t: Test, programs: readonly string[]) {
   };
 }
 
-t.test('a host without firewall tools warns once, until one is installed', { skip }, async (t) => {
+t.test('a lab without nftables has a note, until that is installed', { skip }, async (t) => {
   const {
     tools,
     lab,
@@ -72,21 +76,19 @@ t.test('a host without firewall tools warns once, until one is installed', { ski
     listLogged,
     hasEgressLink,
     reachesUnpublished,
-  } = await startHost(t, []);
+  } = await startHost(t);
   const reach = ['--label', 'shoal.reach=host:8080'];
   await shoal('service', 'create', '--name', 'closed', ...reach, 'host', 'sleep', '600');
 
-  t.strictSame(await listProblems(), [
-    { code: 'data_port_open', severity: 'warning', summary: `node1: ${TEXT}`, remedy: REMEDY },
-  ]);
-  t.strictSame(await listFindings(), [`WARNING  node1: ${TEXT} [data_port_open]`]);
-  t.strictSame(listLogged(), [['no firewall tool', TEXT, REMEDY]]);
+  t.match(await listProblems(), { length: 1, 0: { code: 'data_port_open', severity: 'note' } });
+  t.strictSame(await listFindings(), []);
+  t.strictSame(listLogged(), ['nftables is missing']);
   t.equal((await lab.shoal('node1', 'host', 'show')).code, 1);
   await until('the unpublished port is open', 30_000, reachesUnpublished);
   t.equal(await hasEgressLink('open'), false);
 
   tools.install('nft');
-  await until('the warning ends', 90_000, async () => (await listProblems()).length === 0);
+  await until('the note ends', 90_000, async () => (await listProblems()).length === 0);
   await until('the unpublished port is closed', 30_000, async () => !(await reachesUnpublished()));
   for (const service of ['open', 'peer'])
     await until(`${service} has egress`, 30_000, () => hasEgressLink(service));
@@ -112,35 +114,45 @@ t.test('a host without firewall tools warns once, until one is installed', { ski
   );
 });
 
-t.test('a host with only iptables has a note, until nft is installed', { skip }, async (t) => {
-  const { tools, lab, shoal, listProblems, reachesUnpublished } = await startHost(t, IPTABLES);
-  const listNotes = async () =>
-    (JSON.parse(await shoal('status', '--json')) as Overview).problems
-      .filter(({ code }) => code === 'host_state')
-      .map(({ severity, summary }) => `${severity} ${summary}`);
-  t.strictSame(await listNotes(), [
-    "note node1: nftables is not installed, so unpublished ports are open on the ingress network, to its tasks and to this host's users",
-  ]);
-  t.strictSame(await listProblems(), []);
-  t.equal((await lab.shoal('node1', 'status', '--check')).code, 0);
-  t.equal((await lab.shoal('node1', 'doctor', '--strict')).code, 0);
-  await until('the unpublished port is open', 30_000, reachesUnpublished);
+t.test('a real host starts tasks only while it has nftables', { skip }, async (t) => {
+  const tools = hideFirewallTools(t);
+  tools.install(...IPTABLES);
+  // Without the lab's variable the agent behaves as on a real host.
+  const command = ['env', '-u', 'SHOAL_LAB_NODE', `PATH=${tools.path}`, ...shoalArgv];
+  const lab = await TestLab.up(t, { nodes: 1, command });
+  const shoal = (line: string) => lab.shoal('node1', ...line.split(' '));
+  const untilOutput = (line: string, wanted: RegExp) =>
+    until(`${line} prints ${wanted}`, 60_000, async () => wanted.test((await shoal(line)).stdout));
+
+  await shoal('service create --detach --name web -p 8080:8080 host shoal hello');
+  await untilOutput('service ps --no-trunc web', /Pending.*no suitable node/);
+  const { problems } = JSON.parse((await shoal('status --json')).stdout) as Overview;
+  t.match(
+    problems.filter(({ severity }) => severity === 'failure'),
+    { length: 1, 0: { summary: `node1: ${TEXT}`, remedy: /^install the package nftables/ } },
+  );
+  t.equal((await shoal('status --check')).code, 1);
+  t.notMatch(await lab.on('node1', 'iptables-save'), 'SHOAL', 'iptables does not replace it');
 
   tools.install('nft');
-  await until('the note ends', 90_000, async () => (await listNotes()).length === 0);
-  await until('the unpublished port is closed', 30_000, async () => !(await reachesUnpublished()));
-  for (const table of ['shoal_guard', 'shoal_out', 'shoal_proxy'])
-    await until(`${table} is loaded`, 30_000, async () =>
-      (await lab.on('node1', 'nft', 'list', 'tables')).includes(table),
-    );
-  t.match(await lab.on('node1', 'curl', '-sm5', `${lab.address('node1')}:8080`), /^Hello/);
-  t.equal((await lab.shoal('node1', 'host', 'show')).code, 0);
+  await untilOutput('service ps web', /Running +Running/);
+  await until(
+    'the host is healthy',
+    60_000,
+    async () => (await shoal('status --check')).code === 0,
+  );
+  t.match(await lab.on('node1', 'nft', 'list', 'tables'), 'shoal_guard');
+
+  tools.remove('nft');
+  await untilOutput('status', /nftables is not installed/);
+  const hello = await lab.on('node1', 'curl', '-sm5', `${lab.address('node1')}:8080`);
+  t.match(hello, /^Hello/, 'a running task stays');
 });
 
 for (const restartsAgent of [false, true]) {
   const lost = restartsAgent ? 'both processes' : 'the data process';
   t.test(`tasks still get their egress after a crash of ${lost}`, { skip }, async (t) => {
-    const { command, tools, lab, hasEgressLink } = await startHost(t, []);
+    const { command, tools, lab, hasEgressLink } = await startHost(t);
     const { dataDir } = lab.lab.node('node1');
     if (restartsAgent) await lab.lab.stopAgent('node1', 'SIGKILL');
     const { pid } = findProxies(dataDir).find(isRunning)!;

@@ -29,7 +29,7 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
 
   await t.test('a library that the shipped Node needs is missed before the upload', async (t) => {
     const folder = await a.sh('echo /usr/lib/$(uname -m)-linux-gnu');
-    await a.sh(`mv ${folder}/libstdc++.so.6* /root; ldconfig`);
+    await a.sh(`mv ${folder}/libstdc++.so.6* /usr/sbin/nft /root; ldconfig`);
     const { code, stderr } = await site.run('shoal node add root@a');
     await a.sh(`mv /root/libstdc++.so.6* ${folder}; ldconfig`);
     t.equal(code, 1);
@@ -58,6 +58,7 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
     const { code, stderr } = await site.run('shoal node add root@a');
     t.equal(code, 1);
     t.match(stderr, /^note: root@a will get libatomic1, which Node needs$/m);
+    t.match(stderr, /^note: root@a will get nftables, which tasks need$/m);
     t.match(
       stderr,
       /^error: the installation of libatomic1 failed on root@a: E: Failed to fetch$/m,
@@ -67,6 +68,7 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
   await fakeApt(`case "$*" in
     update*) touch /root/lists;;
     install*" libatomic1") [ -e /root/lists ] && mv /root/libatomic.so.1* ${libraries} && ldconfig;;
+    install*" nftables") mv /root/nft /usr/sbin;;
     *) exit 100;;
   esac`);
 

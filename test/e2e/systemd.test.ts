@@ -65,7 +65,7 @@ t.test('the .deb under systemd', { skip }, async (t) => {
   t.strictSame(others, []);
   t.match(
     await must(['dpkg-deb', '--field', join(packages, deb), 'Depends']),
-    /^(libatomic1, )?libc6 \(>= [\d.]+\), libgcc-s1[^,]*, libstdc\+\+6 \(>= [\d.]+\), iproute2\n$/,
+    /^(libatomic1, )?libc6 \(>= [\d.]+\), libgcc-s1[^,]*, libstdc\+\+6 \(>= [\d.]+\), iproute2, nftables\n$/,
   );
   if (oldDeb !== undefined) copyFileSync(oldDeb, join(packages, 'old.deb'));
   const host = await SystemdHost.boot(t, image, packages);

@@ -90,14 +90,6 @@ const iptablesLegacy: Setup = {
   },
 };
 
-const withoutNft: Setup = {
-  programs: [],
-  async prepare({ host }) {
-    await host.sh(hide('nft'));
-    return { ...(await prepareIptables(host)), hasKernelPath: false };
-  },
-};
-
 const ufw: Setup = {
   programs: ['ufw'],
   async prepare({ host }) {
@@ -331,7 +323,6 @@ export const SETUPS: Readonly<Record<string, Setup>> = {
   router,
   nftables,
   'iptables-legacy': iptablesLegacy,
-  'without-nft': withoutNft,
   ufw,
   firewalld,
   networkd,

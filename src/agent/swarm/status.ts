@@ -1,15 +1,16 @@
 import type { HostAnswer, LocalSwarm } from '../../api/index.ts';
 import { formatHostPort } from '../../base/host-port.ts';
 import { FULL_VERSION } from '../../base/io/build-info.ts';
+import { isLabNode } from '../../base/lab-node.ts';
 import type { Manager } from '../../control/index.ts';
 import { GUARD_OWNER } from '../../dataplane/host/index.ts';
 import { tablesDigest } from '../../dataplane/overlay/index.ts';
 import { readEncryption } from '../../model/encryption.ts';
 import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem } from '../../model/problem-texts.ts';
 import { PROTOCOL_VERSION } from '../../model/protocol-version.ts';
 import { egressConflict } from './egress.ts';
 import { obstacleWarnings, plainPathWarnings } from './encryption-warnings.ts';
-import { describeFirewallGap, readSurroundings } from './firewall-gap.ts';
 import type { SwarmParts, SwarmView } from './swarm-view.ts';
 
 /** The part of `docker info` about the swarm, on a node that is in none. */
@@ -59,6 +60,7 @@ export function findWarnings(
 ): DetectedProblem[] {
   const { session, routes, tasks, assignments, floods, ingress } = swarm;
   const { facts } = swarm.data;
+  const gap = facts.firewallGap;
   return [
     swarm.manager?.clocks.problem ?? session.clock.problem ?? [],
     conflicts,
@@ -67,7 +69,8 @@ export function findWarnings(
     facts.hostProblems.map(({ owner, problem }) =>
       owner === GUARD_OWNER ? { ...problem, code: 'data_port_open' } : problem,
     ),
-    facts.firewallGap ? describeFirewallGap(facts.firewallGap, readSurroundings()) : [],
+    // On a real host this is a start fault.
+    gap && isLabNode(process.env) ? createProblem('data_port_open/lab', { gap }) : [],
     facts.reachProblems ?? [],
     egressConflict(facts.egress, assignments, routes.routes) ?? [],
     floods.problems(),

@@ -23,6 +23,7 @@ import { findEngineFault } from '../host/engine-problems.ts';
 import type { StaticFacts } from '../host/facts.ts';
 import { NAMES_FOLDER } from '../host/locations.ts';
 import type { Log } from '../host/log.ts';
+import { watchNftables } from './nftables-watch.ts';
 import { StartCondition } from './start-condition.ts';
 import { WriteWatch } from './write-watch.ts';
 
@@ -51,6 +52,7 @@ export class Runtimes {
   /** What the listeners know. Each announcement costs the managers a write. */
   #announced: unknown;
   #retry: NodeJS.Timeout | undefined;
+  #unwatchNftables = () => {};
   #isClosed = false;
 
   private constructor(
@@ -134,6 +136,7 @@ export class Runtimes {
         createProblem('host_runtime_failed', { error: hostError }),
         'host',
       );
+    await runtimes.#watchNftables();
     outdated.on(() => void runtimes.#describe());
     await runtimes.#describe();
     // A fault does not wait for the descriptions, which a hanging engine would delay.
@@ -156,6 +159,10 @@ export class Runtimes {
     this.#stall = setTimeout(() => this.#followEngine(), STALL_MS).unref();
   }
 
+  async #watchNftables(): Promise<void> {
+    this.#unwatchNftables = await watchNftables(this.condition);
+  }
+
   #followEngine(): void {
     clearTimeout(this.#stall);
     this.condition.set('engine', this.#engine && findEngineFault(this.#engine), 'engine');
@@ -167,6 +174,7 @@ export class Runtimes {
     clearTimeout(this.#retry);
     clearTimeout(this.#stall);
     this.#writes.close();
+    this.#unwatchNftables();
     await Promise.allSettled(this.all.map((runtime) => runtime.close()));
   }
 

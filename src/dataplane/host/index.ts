@@ -11,11 +11,11 @@ export { type HostItem, isPlainName, isShoalLink, itemName, LOOPBACK_INDEX } fro
 export { selectOwnedPorts, type UdpServer } from './core/source-ports.ts';
 export { EGRESS_OWNER, EgressBridge, findBridgeSubnet, isEgressPort } from './io/egress-bridge.ts';
 export { EgressFailover, type FailoverTask } from './io/egress-failover.ts';
-export { firewallFailureLevel, hasFirewallTool } from './io/firewall-tools.ts';
+export { findFirewallGap, firewallFailureLevel } from './io/firewall-tools.ts';
 export { DataPortGuard, GUARD_OWNER } from './io/guard.ts';
 export { HostState } from './io/host-state.ts';
 export { IngressRouting } from './io/ingress-routing.ts';
-export { listChains } from './io/iptables.ts';
+export { listChains, writeChain } from './io/iptables.ts';
 export { LateEgress } from './io/late-egress.ts';
 export { hasNftables, hasNftSampling } from './io/nftables.ts';
 export { listOutsideAttempts } from './io/outside-attempts.ts';

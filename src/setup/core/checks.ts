@@ -108,6 +108,8 @@ function checkSystem(facts: SetupFacts): string[] {
       : [],
     facts.glibc ? [] : 'has no glibc: install Shoal from source there',
     facts.hasTun ? [] : "has no /dev/net/tun: run 'modprobe tun' there",
+    facts.lacksNft && facts.packageManager === undefined ? 'lacks nft: install nftables' : [],
+    facts.isNftBroken ? "cannot run 'nft list tables': boot a kernel that has nftables" : [],
     packages.length > 0
       ? `lacks ${facts.missingPrograms.join(', ')}: install ${packages.join(', ')}`
       : [],

@@ -67,6 +67,9 @@ export function parseFacts(text: string) {
     missingPrograms: words('missing'),
     /** The list is empty if the loader's cache cannot be read. */
     missingLibraries: words('missing-libraries'),
+    lacksNft: read('nft') === 'missing',
+    /** nft is installed, but the kernel does not answer it. */
+    isNftBroken: read('nft') === 'broken',
     hasSystemd: has('systemd'),
     hasTun: has('tun'),
     packageManager: has('apt') ? 'apt-get' : has('dnf') ? 'dnf' : undefined,

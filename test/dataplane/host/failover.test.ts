@@ -18,8 +18,8 @@ const ON_BACKUP = 'failover eth0:no_reply,eth1:working:active';
 const ON_FIBRE = 'failover eth0:working:active,eth1:working';
 
 /** Both of the host's neighbours have the addresses of the internet. Only the first task has failover. */
-async function makeUplinks(t: Parameters<typeof makeSite>[0], hasNft = true) {
-  const site = await makeSite(t, { hasNft });
+async function makeUplinks(t: Parameters<typeof makeSite>[0]) {
+  const site = await makeSite(t);
   const { host, client, server, task } = site;
   for (const [name, peer] of Object.entries({ fibre: client, lte: server })) {
     shell(peer, `ip address add ${INTERNET} dev lo; ip address add ${INTERNET6} dev lo nodad`);
@@ -219,58 +219,53 @@ t.test("private destinations stay on the host's route", { skip }, async (t) => {
   t.equal(snapshot(), before);
 });
 
-for (const tool of ['nft', 'iptables'] as const)
-  t.test(
-    `a switch resets connections that only receive, with ${tool}`,
-    { skip: skip || skipUnless(tool) },
-    async (t) => {
-      const { host, client, server, task, sees, startAgent } = await makeUplinks(t, tool === 'nft');
-      // Like a carrier's NAT, both providers drop the segments of unknown connections silently.
-      for (const peer of [client, server])
-        shell(
-          peer,
-          `nft 'table inet carrier { chain in { type filter hook input priority 0
+t.test('a switch resets connections that only receive', { skip }, async (t) => {
+  const { host, client, server, task, sees, startAgent } = await makeUplinks(t);
+  // Like a carrier's NAT, both providers drop the segments of unknown connections silently.
+  for (const peer of [client, server])
+    shell(
+      peer,
+      `nft 'table inet carrier { chain in { type filter hook input priority 0
         ct state new tcp flags & syn == 0 drop; }; }'`,
-        );
-      const agent = await startAgent();
-      const open = async (address: string) => {
-        const socket = tcpSocketIn(task.path, address).connect({ host: address, port: 80 });
-        t.teardown(() => void socket.destroy());
-        await once(socket, 'data');
-        const error = new Promise((resolve) =>
-          socket.on('error', ({ code }: NodeJS.ErrnoException) => resolve(code)),
-        );
-        // A delayed acknowledgment would cause the reset without any probe.
-        await delay(300);
-        return { socket, error };
-      };
-      const resets = async (why: string, addresses: readonly string[], change: () => unknown) => {
-        const all = await Promise.all(addresses.map(open));
-        await change();
-        for (const { error } of all) t.equal(await error, 'ECONNRESET', why);
-        // The next case must not profit from the repeated probes.
-        await delay(1200);
-      };
-      await agent.ask(ON_FIBRE);
-      await sees(FIBRE6, INTERNET6);
-      const local = await Promise.all([VLAN, VLAN6].map(open));
-      await resets('to the backup', [INTERNET, INTERNET6], () => agent.ask(ON_BACKUP));
-      await resets('back', [INTERNET, INTERNET6], () => agent.ask(ON_FIBRE));
-      await agent.ask(ON_BACKUP);
-      await delay(1200);
-      await resets('the backup gets another address', [INTERNET], () =>
-        shell(
-          host,
-          `ip address del 10.1.0.1/24 dev eth1; ip address add 10.1.0.7/24 dev eth1
+    );
+  const agent = await startAgent();
+  const open = async (address: string) => {
+    const socket = tcpSocketIn(task.path, address).connect({ host: address, port: 80 });
+    t.teardown(() => void socket.destroy());
+    await once(socket, 'data');
+    const error = new Promise((resolve) =>
+      socket.on('error', ({ code }: NodeJS.ErrnoException) => resolve(code)),
+    );
+    // A delayed acknowledgment would cause the reset without any probe.
+    await delay(300);
+    return { socket, error };
+  };
+  const resets = async (why: string, addresses: readonly string[], change: () => unknown) => {
+    const all = await Promise.all(addresses.map(open));
+    await change();
+    for (const { error } of all) t.equal(await error, 'ECONNRESET', why);
+    // The next case must not profit from the repeated probes.
+    await delay(1200);
+  };
+  await agent.ask(ON_FIBRE);
+  await sees(FIBRE6, INTERNET6);
+  const local = await Promise.all([VLAN, VLAN6].map(open));
+  await resets('to the backup', [INTERNET, INTERNET6], () => agent.ask(ON_BACKUP));
+  await resets('back', [INTERNET, INTERNET6], () => agent.ask(ON_FIBRE));
+  await agent.ask(ON_BACKUP);
+  await delay(1200);
+  await resets('the backup gets another address', [INTERNET], () =>
+    shell(
+      host,
+      `ip address del 10.1.0.1/24 dev eth1; ip address add 10.1.0.7/24 dev eth1
         ip route add default via 10.1.0.2 metric 700`,
-        ),
-      );
-      for (const { socket } of local) {
-        socket.write('x');
-        await t.resolves(once(socket, 'data'), 'a connection within the site survives');
-      }
-      await agent.ask('log');
-      const { problems, log } = await agent.ask('list');
-      t.strictSame([problems, log], [[], []]);
-    },
+    ),
   );
+  for (const { socket } of local) {
+    socket.write('x');
+    await t.resolves(once(socket, 'data'), 'a connection within the site survives');
+  }
+  await agent.ask('log');
+  const { problems, log } = await agent.ask('list');
+  t.strictSame([problems, log], [[], []]);
+});

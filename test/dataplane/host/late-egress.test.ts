@@ -1,13 +1,17 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { hideFirewallTools, IPTABLES } from '../../support/hidden-firewall.ts';
+import { hideFirewallTools } from '../../support/hidden-firewall.ts';
 import { findProgram, skipUnless } from '../../support/prerequisites.ts';
 import { until } from '../../support/until.ts';
 import { makeSite, reaches, shell } from './site.ts';
 
-const skip = skipUnless('root', 'nft', 'iptables', 'sysctl', 'ping');
+const skip = skipUnless('root', 'nft', 'sysctl', 'ping');
 const [CLIENT, SERVER] = ['192.0.2.2', '10.1.0.2'];
+
+/** An nft that refuses the restrictions, as on a kernel without the family `bridge`. */
+const WITHOUT_REACH = `#!/bin/sh
+  input=$(cat); case $input in *shoal_reach*) exit 1;; esac; echo "$input" | ${findProgram('nft')} "$@"`;
 
 const textsOf = ({ reachProblems }: { reachProblems: { text: string }[] }) =>
   reachProblems.map(({ text }) => text);
@@ -21,7 +25,7 @@ t.test('a restricted task gets its rules before its late egress', { skip }, asyn
   await agent.ask(`reach enforce ${SERVER}`);
   t.strictSame(textsOf(await agent.ask('retry')), [], 'the warning about the tools covers it');
 
-  tools.install(...IPTABLES);
+  writeFileSync(join(tools.path, 'nft'), WITHOUT_REACH, { mode: 0o755 });
   t.strictSame(textsOf(await agent.ask('retry')), [
     'tasks of service 1st-api have no egress, because its shoal.reach cannot be enforced',
   ]);
@@ -33,6 +37,7 @@ t.test('a restricted task gets its rules before its late egress', { skip }, asyn
     input=$(cat); echo "$input" | ${findProgram('nft')} "$@" || exit
     case $input in *shoal_reach*) ip -o link | grep -c 'shoal-o[0-9]' >>${record};; esac; exit 0`;
   writeFileSync(join(tools.path, 'nft'), nft, { mode: 0o755 });
+  await agent.ask('retry');
   await until(
     'the task has egress',
     60_000,
@@ -45,7 +50,7 @@ t.test('a restricted task gets its rules before its late egress', { skip }, asyn
 
 t.test('late egress skips a task with a port, and needs no audit rules', { skip }, async (t) => {
   const tools = hideFirewallTools(t);
-  tools.install(...IPTABLES);
+  writeFileSync(join(tools.path, 'nft'), WITHOUT_REACH, { mode: 0o755 });
   const site = await makeSite(t);
   const env = { PATH: tools.path, IS_LATE: '1' };
   const agent = await site.startAgent(env);

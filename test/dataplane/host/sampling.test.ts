@@ -16,7 +16,6 @@ t.test('a kernel without limits or dynamic sets keeps its tables', async (t) => 
     const items = egressItems({
       subnet: '172.30.0.0/20',
       bridgeMac: '',
-      hasNftables: true,
       hasSampling,
       reservedPorts: { tcp: [], udp: [] },
       families: [family],

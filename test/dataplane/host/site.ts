@@ -41,7 +41,7 @@ export async function hold(t: Teardown, { name }: Netns) {
  * A host that does not forward, between a client (192.0.2.2, 2001:db8:1::2) and a private server (10.1.0.2, 2001:db8:2::2),
  * with a task that has no links yet.
  */
-export async function makeSite(t: Teardown, { hasNft = true, hasForceForwarding = true } = {}) {
+export async function makeSite(t: Teardown, { hasForceForwarding = true } = {}) {
   const [host, client, server, task] = [makeNetns(t), makeNetns(t), makeNetns(t), makeNetns(t)];
   const dataDir = makeTempDir('shoal-host-');
   t.teardown(() => rmSync(dataDir, { recursive: true }));
@@ -65,11 +65,7 @@ export async function makeSite(t: Teardown, { hasNft = true, hasForceForwarding 
   }
   const holder = await hold(t, task);
   // `ip netns exec` gives the agent its own mount namespace.
-  const prepare = [
-    hasNft ? '' : 'mount --bind /bin/false "$(command -v nft)"',
-    hasForceForwarding ? '' : HIDE_FORCE_FORWARDING,
-    'exec "$@"',
-  ];
+  const prepare = [hasForceForwarding ? '' : HIDE_FORCE_FORWARDING, 'exec "$@"'];
   const agent = ['sh', '-ec', prepare.join('\n'), dataDir, process.execPath, AGENT, dataDir];
 
   const startAgent = async (env: Record<string, string> = {}, hasTask = true) => {

@@ -53,7 +53,6 @@ export interface FamilyFacts {
 export interface EgressFacts {
   readonly subnet: string;
   readonly bridgeMac: string;
-  readonly hasNftables: boolean;
   readonly hasSampling: boolean;
   readonly hasFirewalld?: boolean;
   /** These gateways of the host lie in the subnet, and need routes that take precedence over the bridge's. */
@@ -88,9 +87,7 @@ export function egressItems(facts: EgressFacts): HostItem[] {
 function familyItems(facts: EgressFacts, family: FamilyFacts): HostItem[] {
   const { isV6, closedLinks, priorities } = family;
   const subnet = isV6 ? SUBNET6 : facts.subnet;
-  const firewall = facts.hasNftables
-    ? [table(facts, family, subnet)]
-    : chains(facts, family, subnet);
+  const firewall = [table(facts, family, subnet)];
   const forwarding = (link: string, guards: readonly HostItem[]): HostItem & SysctlItem => ({
     kind: 'sysctl',
     link,
@@ -117,7 +114,6 @@ function familyItems(facts: EgressFacts, family: FamilyFacts): HostItem[] {
     { kind: 'route', link: BRIDGE, destination: subnet, table: MAIN, via: 'direct' },
     { kind: 'rule', isV6, priority: priorities.egressReplies, to: subnet, table: MAIN },
     ...firewall,
-    ...(facts.hasNftables ? [] : [clampChain(isV6)]),
     ...family.programs.map((program) => ({
       ...acceptance(program),
       requires: firewall.map(itemName),
@@ -251,66 +247,7 @@ function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostIte
   return { kind: 'table', family: ip, name: EGRESS_TABLE, body, masquerades: subnet };
 }
 
-const programOf = (isV6: boolean) => (isV6 ? 'ip6tables' : 'iptables');
-
-/** The clamp has its own chain, so that a kernel without the TCPMSS target still has egress. */
-function clampChain(isV6: boolean): ChainItem {
-  const rules = ['-i', '-o'].map(
-    (side) =>
-      `${side} ${BRIDGE} -p tcp -m tcp --tcp-flags SYN,RST SYN -j TCPMSS --clamp-mss-to-pmtu`,
-  );
-  const place = { table: 'mangle', parent: 'FORWARD', position: 'first' } as const;
-  return { kind: 'chain', program: programOf(isV6), name: 'SHOAL-MSS', ...place, rules };
-}
-
-/** Tasks may send neighbour solicitations and advertisements, but no router advertisements or redirects. */
-const NEIGHBOR_DISCOVERY = ['135 -j RETURN', '136 -j RETURN', '134 -j DROP', '137 -j DROP'].map(
-  (rule) => `-i ${BRIDGE} -p ipv6-icmp -m icmp6 --icmpv6-type ${rule}`,
-);
-
-const SOURCE_CHAIN = { table: 'mangle', parent: 'PREROUTING', name: 'SHOAL-OUT' };
-const NAT_CHAIN = { table: 'nat', parent: 'POSTROUTING', name: 'SHOAL-OUT' };
-
-/** Returns the rules of `table`, for a host without nftables. */
-function chains(facts: EgressFacts, family: FamilyFacts, subnet: string): ChainItem[] {
-  const chain = { kind: 'chain', program: programOf(family.isV6), position: 'first' } as const;
-  const leaving = `-s ${subnet} ! -o ${BRIDGE}`;
-  const sources = [
-    ...(family.isV6 ? NEIGHBOR_DISCOVERY : []),
-    `! -s ${subnet} -i ${BRIDGE} -j DROP`,
-  ];
-  const forward = [
-    `-o ${BRIDGE} -m conntrack --ctstate RELATED,ESTABLISHED -j RETURN`,
-    `-o ${BRIDGE} -j DROP`,
-    `-i ${BRIDGE} -m conntrack --ctstate INVALID,UNTRACKED -j DROP`,
-    ...family.isolatedLinks
-      .filter(isPlainName)
-      .map((link) => `-i ${BRIDGE} -o ${link} -m conntrack ! --ctstate DNAT -j DROP`),
-    ...namedUplinks(family).map(
-      ({ name, isBridge }) => `-i ${name}${isBridge ? ` ! -o ${name}` : ''} -j DROP`,
-    ),
-    ...(family.isHostWide
-      ? [...namedBridges(family).map((name) => `-i ${name} -j RETURN`), `! -i ${BRIDGE} -j DROP`]
-      : []),
-  ];
-  const ports = portRulesOf(facts, (protocol, { from, to }) => {
-    const match = from[0] === 0 ? '' : ` -m ${protocol} --sport ${from.join(':')}`;
-    return `${leaving} -p ${protocol}${match} -j MASQUERADE --to-ports ${to.join('-')}`;
-  });
-  return [
-    { ...chain, ...SOURCE_CHAIN, rules: sources },
-    { ...chain, table: 'mangle', parent: 'FORWARD', name: 'SHOAL-ISOLATION', rules: forward },
-    { ...chain, ...NAT_CHAIN, rules: [...ports, `${leaving} -j MASQUERADE`] },
-  ];
-}
-
 /** Returns the firewall's items for IPv4 without their rules, which is enough to remove them if their record is lost. */
 export function namedEgressItems(): HostItem[] {
-  const chain = { kind: 'chain', program: 'iptables', position: 'first', rules: [] } as const;
-  return [
-    acceptance('iptables'),
-    { ...chain, ...NAT_CHAIN },
-    { ...chain, ...SOURCE_CHAIN },
-    { kind: 'table', family: 'ip', name: EGRESS_TABLE, body: '' },
-  ];
+  return [acceptance('iptables'), { kind: 'table', family: 'ip', name: EGRESS_TABLE, body: '' }];
 }

@@ -166,20 +166,3 @@ export function failoverTable(ports: readonly BridgePort[], isSampled: boolean):
     }`;
   return { kind: 'table', family: 'inet', name: FAILOVER_TABLE, body };
 }
-
-/** Returns the resets of `failoverTable`, for a host without nftables. */
-export function failoverChain(ports: readonly BridgePort[], isV6: boolean): HostItem {
-  const reset =
-    '-p tcp -m conntrack --ctstate NEW -m tcp ! --tcp-flags SYN,ACK SYN -j REJECT --reject-with tcp-reset';
-  return {
-    kind: 'chain',
-    program: isV6 ? 'ip6tables' : 'iptables',
-    table: 'filter',
-    parent: 'FORWARD',
-    name: 'SHOAL-FAILOVER',
-    position: 'first',
-    rules: addressesOf(ports, isV6).map(
-      (one) => `-s ${one}/${isV6 ? 128 : 32} -i ${EGRESS_BRIDGE} ${reset}`,
-    ),
-  };
-}

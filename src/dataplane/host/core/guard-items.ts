@@ -19,28 +19,9 @@ export const DROP_USERS = 'meta skuid != 0 drop';
  */
 const PRIORITY = -150;
 
-/**
- * @param overlayLinks The host's own interfaces on overlays; they need not exist yet.
- * @param programs The iptables programs to use, on a host without nftables.
- */
-export function guardItems(
-  port: number,
-  overlayLinks: readonly string[],
-  programs?: readonly string[],
-): HostItem[] {
+/** @param overlayLinks The host's own interfaces on overlays; they need not exist yet. */
+export function guardItems(port: number, overlayLinks: readonly string[]): HostItem[] {
   const links = overlayLinks.filter(isPlainName);
-  if (programs !== undefined)
-    return programs.map((program) => ({
-      kind: 'chain',
-      program,
-      table: 'mangle',
-      parent: 'PREROUTING',
-      name: 'SHOAL-GUARD',
-      position: 'first',
-      rules: [`${EGRESS_LINKS_PREFIX}+`, ...links].map(
-        (name) => `-i ${name} -p udp -m udp --dport ${port} -j DROP`,
-      ),
-    }));
   const rules = [`${EGRESS_LINKS_PREFIX}*`, ...links].map((name) => `iifname "${name}" drop`);
   // Tasks have link-local addresses also on a host without IPv6 egress. The egress tables cover their other addresses.
   const body = `

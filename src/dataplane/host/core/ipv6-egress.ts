@@ -3,8 +3,6 @@ import { defineProblems } from '../../../model/problem-texts.ts';
 
 export interface Ipv6Facts {
   readonly isDisabledOnNewLinks: boolean;
-  /** nftables or ip6tables can masquerade IPv6. */
-  readonly canMasquerade: boolean;
   /** Who has enabled forwarding for all links. */
   readonly forwardsFor: 'operator' | 'shoal' | 'nobody';
   /** Linux 6.17 added `force_forwarding`. */
@@ -13,12 +11,11 @@ export interface Ipv6Facts {
   readonly isIpv6Only: boolean;
 }
 
-export type Ipv6Obstacle = 'ipv6_disabled' | 'ipv6_nat' | 'ipv6_forwarding';
+export type Ipv6Obstacle = 'ipv6_disabled' | 'ipv6_forwarding';
 
 /** `isHostWide`: Shoal enables forwarding for all links, which it does only where tasks would otherwise reach nothing. */
 export function planIpv6(facts: Ipv6Facts): { obstacle?: Ipv6Obstacle; isHostWide?: true } {
   if (facts.isDisabledOnNewLinks) return { obstacle: 'ipv6_disabled' };
-  if (!facts.canMasquerade) return { obstacle: 'ipv6_nat' };
   if (facts.forwardsFor === 'operator' || facts.canForwardPerLink) return {};
   return facts.isIpv6Only || facts.forwardsFor === 'shoal'
     ? { isHostWide: true }
@@ -35,10 +32,6 @@ export const createIpv6Problem = defineProblems({
   'egress_failing/ipv6_disabled': row(
     'new links have IPv6 disabled',
     'set net.ipv6.conf.default.disable_ipv6=0, then drain this node and restart its agent',
-  ),
-  'egress_failing/ipv6_nat': row(
-    'neither nftables nor ip6tables can masquerade them',
-    'install nftables, and restart the agent',
   ),
   'egress_failing/ipv6_forwarding': row(
     'before Linux 6.17 that needs forwarding on all links',

@@ -33,7 +33,6 @@ import {
 } from '../../io/index.ts';
 import {
   EGRESS_BRIDGE,
-  EGRESS_TABLE,
   type EgressFacts,
   egressItems,
   namedEgressItems,
@@ -49,7 +48,6 @@ import {
   readOverlaps,
   UPLINKS_MAX,
 } from './egress-facts.ts';
-import { hasFirewallTool, usesTable } from './firewall-tools.ts';
 import { needsPolicy } from './firewalld.ts';
 import type { HostState } from './host-state.ts';
 import type { HostReader } from './kernel-items.ts';
@@ -222,8 +220,8 @@ export class EgressBridge {
     const pid = pidOf(netns);
     if (pid === undefined || (await withNetlink(netns, findEgressLink))) return undefined;
     if (await this.#shouldMove()) await this.#close();
-    if (this.subnet === undefined && !(await hasFirewallTool()))
-      throw noEgress('install nftables or iptables', { missingTool: 'nftables' });
+    if (this.subnet === undefined && !(await hasNftables()))
+      throw noEgress('install nftables', { missingTool: 'nftables' });
     const subnet = this.subnet ?? (await this.#open());
     if (this.#freePorts.length === 0) this.#freePorts = this.#findFreePorts(subnet);
     const number = this.#freePorts.shift();
@@ -285,14 +283,13 @@ export class EgressBridge {
     const subnet = this.subnet;
     if (subnet === undefined) return [];
     await this.#checkRoutes(kernel, subnet);
-    const usesNftables = await usesTable('ip', EGRESS_TABLE);
     if (await hasNftables()) this.#hasSampling = await hasNftSampling();
     const recorded = this.#host.recorded(OWNER);
     const hadIpv6 = this.#hasIpv6;
     const wantsIpv6 = hadIpv6 || recorded.some(isIpv6Rule) || hasIpv6Address();
-    const ipv6 = wantsIpv6 ? await readIpv6(kernel, usesNftables, recorded) : undefined;
+    const ipv6 = wantsIpv6 ? readIpv6(kernel, recorded) : undefined;
     const { obstacle, isHostWide = false } = ipv6 ? planIpv6(ipv6) : {};
-    const isReported = ipv6 && obstacle && (await hasFirewallTool());
+    const isReported = ipv6 && obstacle && (await hasNftables());
     const problem = isReported ? createIpv6Problem(`egress_failing/${obstacle}`, ipv6) : undefined;
     this.#host.setLimitation(OWNER, problem && kernel.defaultRoute(true) ? problem : undefined);
     this.#hasIpv6 = wantsIpv6 && obstacle === undefined;
@@ -318,14 +315,11 @@ export class EgressBridge {
     return egressItems({
       subnet,
       bridgeMac: egressMacOf(addressOf(subnet, 0)),
-      hasNftables: usesNftables,
-      hasSampling: usesNftables && this.#hasSampling,
-      hasFirewalld:
-        usesNftables &&
-        needsPolicy(
-          EGRESS_BRIDGE,
-          recorded.some(({ kind }) => kind === 'firewalld'),
-        ),
+      hasSampling: this.#hasSampling,
+      hasFirewalld: needsPolicy(
+        EGRESS_BRIDGE,
+        recorded.some(({ kind }) => kind === 'firewalld'),
+      ),
       coveredGateways: this.#coveredGateways,
       reservedPorts: this.#reservedPorts,
       families,

@@ -21,7 +21,7 @@ import {
   MAIN,
   OWN_FORWARDING,
 } from '../core/items.ts';
-import { forwardingPrograms, hasIp6tablesNat } from './iptables.ts';
+import { forwardingPrograms } from './iptables.ts';
 import type { HostReader } from './kernel-items.ts';
 import { readSysctl, readSysctl6 } from './sysctls.ts';
 
@@ -158,12 +158,7 @@ export function hasIpv6Address(): boolean {
   return addressedLinks((address) => address.includes(':') && address !== '::1').length > 0;
 }
 
-export async function readIpv6(
-  kernel: HostReader,
-  hasNftables: boolean,
-  recorded: readonly HostItem[],
-): Promise<Ipv6Facts> {
-  const canMasquerade = hasNftables || (await hasIp6tablesNat());
+export function readIpv6(kernel: HostReader, recorded: readonly HostItem[]): Ipv6Facts {
   const all = readSysctl6('all', 'forwarding');
   const isRecorded = recorded.some(({ kind }) => kind === 'forwarding');
   // An operator who writes the same value also changes `default`, which tells the two apart if the record is lost.
@@ -174,7 +169,6 @@ export async function readIpv6(
   const other = all === '0' ? 'nobody' : 'operator';
   return {
     isDisabledOnNewLinks: readSysctl6('default', 'disable_ipv6') !== '0',
-    canMasquerade,
     forwardsFor: isOwn ? 'shoal' : other,
     canForwardPerLink: readSysctl6('all', forwardingSetting(true)) !== undefined,
     isIpv6Only: !kernel.defaultRoute(false) && kernel.defaultRoute(true) !== undefined,

@@ -15,7 +15,6 @@ import {
   type BackupExit,
   chooseSteering,
   type FailoverFacts,
-  failoverChain,
   failoverTable,
   movesPrivateRanges,
   steeringItems,
@@ -26,9 +25,8 @@ import { probeConnections } from './connection-probes.ts';
 import type { EgressBridge } from './egress-bridge.ts';
 import { readFailoverFacts } from './failover-facts.ts';
 import type { HostState } from './host-state.ts';
-import { hasIp6tablesNat } from './iptables.ts';
 import type { HostReader } from './kernel-items.ts';
-import { hasNftables, hasNftSampling } from './nftables.ts';
+import { hasNftSampling } from './nftables.ts';
 
 const OWNER = 'egress failover';
 /**
@@ -197,10 +195,6 @@ export class EgressFailover {
     if (ways !== (this.#ways ?? ways)) void this.update();
     this.#ways = ways;
     if (!this.#resetsConnections) return items;
-    if (!(await hasNftables())) {
-      const chain6 = (await hasIp6tablesNat()) ? [failoverChain(ports, true)] : [];
-      return [failoverChain(ports, false), ...chain6, ...items];
-    }
     const isSampled = moved.some(({ facts }) => !facts.isV6) && (await hasNftSampling());
     return [failoverTable(ports, isSampled), ...items];
   }

@@ -1,9 +1,8 @@
-import { existsSync } from 'node:fs';
 import { addHousekeeping } from '../../../base/io/housekeeping.ts';
 import type { Logger } from '../../../base/logger.ts';
-import { createProblem, type FirewallGap } from '../../../model/problem-texts.ts';
-import { GUARD_TABLE, guardItems } from '../core/guard-items.ts';
-import { canLoadRules, findFirewallGap, usesTable } from './firewall-tools.ts';
+import type { FirewallGap } from '../../../model/problem-texts.ts';
+import { guardItems } from '../core/guard-items.ts';
+import { findFirewallGap } from './firewall-tools.ts';
 import type { HostState } from './host-state.ts';
 
 export const GUARD_OWNER = 'data port guard';
@@ -11,8 +10,8 @@ export const GUARD_OWNER = 'data port guard';
 const CHECK_INTERVAL_MS = 4000;
 
 /**
- * Declares `guardItems`, with nftables or else with iptables. Every node in a swarm has the guard, so this is also where a
- * change of the host's firewall tools is noticed. Without any tool the chains stay declared and missing.
+ * Declares `guardItems`. Every node in a swarm has the guard, so this is also where the installation or removal of
+ * nftables is noticed. Without it the table stays declared and missing.
  */
 export class DataPortGuard {
   #gap: FirewallGap | undefined;
@@ -21,7 +20,7 @@ export class DataPortGuard {
   readonly #log: Logger;
   readonly #onInstalled: () => void;
 
-  /** @param onInstalled Called when the host has got its first firewall tool, or nftables in addition to iptables. */
+  /** @param onInstalled Called when the host has got nftables. */
   constructor(host: HostState, log: Logger, onInstalled: () => void = () => {}) {
     this.#host = host;
     this.#log = log;
@@ -40,9 +39,7 @@ export class DataPortGuard {
     );
     return this.#host.follow(GUARD_OWNER, ['tables'], async () => {
       await this.#checkTools();
-      if (await usesTable('inet', GUARD_TABLE)) return guardItems(port, overlayLinks);
-      const programs = existsSync('/proc/sys/net/ipv6') ? ['iptables', 'ip6tables'] : ['iptables'];
-      return guardItems(port, overlayLinks, programs);
+      return guardItems(port, overlayLinks);
     });
   }
 
@@ -53,16 +50,11 @@ export class DataPortGuard {
 
   async #checkTools(): Promise<void> {
     const gap = await findFirewallGap();
-    const before = this.#gap;
-    if (JSON.stringify(gap) === JSON.stringify(before)) return;
+    if (JSON.stringify(gap) === JSON.stringify(this.#gap)) return;
     this.#gap = gap;
-    this.#host.onToolsChanged(canLoadRules(gap));
-    if (gap !== undefined && !canLoadRules(gap)) {
-      const { text, remedy } = createProblem('data_port_open/no_firewall', { gap });
-      this.#log.warn({ problem: text, remedy }, 'no firewall tool');
-    } else if (gap === undefined || !canLoadRules(before)) {
-      this.#log.info({ tool: gap?.fallback ?? 'nftables' }, 'firewall tool found');
-      this.#onInstalled();
-    }
+    this.#host.onToolsChanged(gap === undefined);
+    if (gap !== undefined) return this.#log.warn({ error: gap.nftError }, 'nftables is missing');
+    this.#log.info({}, 'nftables found');
+    this.#onInstalled();
   }
 }

@@ -12,7 +12,6 @@ import {
 import { chainScript } from '../core/chains.ts';
 import type { ChainItem } from '../core/items.ts';
 import { hasNftChain } from './nftables.ts';
-import { createProbe } from './probe.ts';
 
 const SOCK_RAW_CLOEXEC = 3 | 0o2000000;
 const IPPROTO_RAW = 255;
@@ -60,15 +59,6 @@ async function backendOf(program: string): Promise<Backend | undefined> {
   return backends.get(program);
 }
 
-export async function hasIptables(): Promise<boolean> {
-  return (await backendOf('iptables')) !== undefined;
-}
-
-const probeIp6tablesNat = createProbe('ip6tables', ['-w', '-t', 'nat', '-S']);
-
-/** Returns whether ip6tables is installed and has a NAT table. */
-export const hasIp6tablesNat = async () => (await probeIp6tablesNat()).isUsable;
-
 export const forwardingPrograms = (isV6: boolean): Promise<string[]> =>
   programsWithChain(isV6, 'filter', 'FORWARD');
 
@@ -112,7 +102,10 @@ export async function writeChain(chain: ChainItem, isWanted: boolean): Promise<v
   if (code === 0) return;
   const detail = { code: 'LINK_CHANGE_FAILED', output } as const;
   if (code !== NOT_INSTALLED) throw new SysError(detail, `${restore}: ${output}`);
-  throw new SysError({ ...detail, missingTool: 'iptables' }, 'install nftables or iptables');
+  throw new SysError(
+    { ...detail, missingTool: 'iptables' },
+    `${restore}: not found: install iptables`,
+  );
 }
 
 /** Returns the sizes and offsets of all legacy tables, which announce no changes. Empty if there are none. */

@@ -6,7 +6,6 @@ import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { createProblem } from '../../../model/problem-texts.ts';
 import { netnsIdentity } from '../../io/index.ts';
 import type { EgressBridge } from './egress-bridge.ts';
-import { hasFirewallTool } from './firewall-tools.ts';
 import { hasNftables } from './nftables.ts';
 import type { ReachFilter } from './reach-filter.ts';
 
@@ -20,7 +19,7 @@ interface Waiting {
 const exists = (netnsId: string, { netns }: Waiting) =>
   attempt(() => netnsIdentity(netns)) === netnsId;
 
-/** Gives egress to namespaces that started while the host had no firewall tool. A restricted one gets its rules first. */
+/** Gives egress to namespaces that started while the host had no nftables. A restricted one gets its rules first. */
 export class LateEgress {
   readonly #bridge: Pick<EgressBridge, 'joinRunning'>;
   readonly #reach: ReachFilter;
@@ -49,7 +48,7 @@ export class LateEgress {
   /** Connects the namespaces for which the host now has the tools. Never rejects. */
   retry(): Promise<void> {
     return this.#retries.run(async () => {
-      const hasTool = await hasFirewallTool();
+      const hasTool = await hasNftables();
       for (const [netnsId, waiting] of this.#waiting)
         if (!exists(netnsId, waiting) || (hasTool && (await this.#join(netnsId, waiting))))
           this.#waiting.delete(netnsId);
@@ -80,7 +79,7 @@ export class LateEgress {
       const policy = this.#reach.policyOf(netnsId);
       isRestricted = policy !== undefined;
       if (policy?.mode !== 'enforce') return true;
-      isAdmitted = (await hasNftables()) && (await this.#reach.enforce());
+      isAdmitted = await this.#reach.enforce();
       if (!isAdmitted) waiting.service = policy.service;
       return isAdmitted;
     };

@@ -31,9 +31,6 @@ export function hasNftChain(family: Family, table: string, chain: string): boole
   return Boolean(queryNft(GET.CHAIN, 0, family, table, name)?.length);
 }
 
-export const hasNftRules = (family: Family, table: string): boolean =>
-  query(GET.RULE, family, table).length > 0;
-
 /**
  * Returns a hash of the table's chains and rules, so these must have no counters. Returns `undefined` if there are no
  * rules.
@@ -75,10 +72,7 @@ export const isLoadable = (table: string) =>
 export const probeNft = createProbe('nft', CHECK, PROBE);
 const probeSampling = createProbe('nft', CHECK, SAMPLING_PROBE);
 
-/**
- * Returns whether nft is installed, and the kernel can masquerade with it. Some kernels of small boards can only with
- * iptables.
- */
+/** Returns whether nft is installed, and the kernel can masquerade with it. */
 export const hasNftables = async () => (await probeNft()).isUsable;
 
 /** Returns whether the kernel has `limit` and dynamic sets. A table loads as a whole, so its samples must be optional. */

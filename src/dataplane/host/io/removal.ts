@@ -6,5 +6,5 @@ import type { HostState } from './host-state.ts';
 export async function removeHostState(host: HostState): Promise<void> {
   await host.close(true);
   await removeEgressBridge(host);
-  await host.discard([...guardItems(0, []), ...guardItems(0, [], ['iptables', 'ip6tables'])]);
+  await host.discard(guardItems(0, []));
 }

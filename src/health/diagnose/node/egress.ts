@@ -13,7 +13,7 @@ import { defer } from '../../../base/defer.ts';
 import { ScopedAbortController } from '../../../base/io/abort-with.ts';
 import { withoutPrefix } from '../../../base/ip-address.ts';
 import { currentIdentityOf } from '../../../data-process/namespaces.ts';
-import { EGRESS_OWNER, hasFirewallTool } from '../../../dataplane/host/index.ts';
+import { EGRESS_OWNER, hasNftables } from '../../../dataplane/host/index.ts';
 import { decodeIp, decodeSegment, flowFilter } from '../../../dataplane/inspect/index.ts';
 import {
   decodeAddress,
@@ -64,8 +64,8 @@ export async function examineEgress(
   swarm: Swarm,
   { outside }: Pick<AgentConfig, 'outside'>,
 ): Promise<DetectedProblem[]> {
-  // The problem `data_port_open` already says that a host without a firewall tool has no egress.
-  if (outside === 'none' || !(await hasFirewallTool())) return [];
+  // The lack of nftables is a problem of its own.
+  if (outside === 'none' || !(await hasNftables())) return [];
   const families = await findTargets(swarm);
   const probed = (await examineTasks(swarm, families)) ?? (await examineScratch(swarm, families));
   // The scratch namespace may have created the bridge after the caller read the list of problems.
