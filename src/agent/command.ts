@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { FAULT_RESTART_VARIABLE } from '../model/fault-names.ts';
+import { formatWarning } from '../model/warnings.ts';
 import type { AgentExtensions } from './extensions.ts';
 import { CONFIG_FILE_DEFAULT, loadConfig } from './host/config.ts';
 
@@ -114,7 +115,9 @@ export async function runAgentCommand(
     const problems = await findHostWarnings(config);
     // Wait for each write, so that the verdict comes last when both streams share a pipe.
     for (const text of problems)
-      await new Promise((resolve) => process.stderr.write(`warning: ${text}\n`, resolve));
+      await new Promise((resolve) =>
+        process.stderr.write(formatWarning(`${text}\n`, 'status_report'), resolve),
+      );
     process.stdout.write('configuration OK\n');
     return 0;
   }

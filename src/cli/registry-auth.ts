@@ -7,10 +7,11 @@ import { parseEditedJson } from '../base/edited-json.ts';
 import { parseJson } from '../base/json.ts';
 import { isHostImage } from '../model/host-image.ts';
 import { familiarImageName, splitRegistry } from '../model/image-name.ts';
+import type { Warn } from '../model/warnings.ts';
 import { dockerFolder } from './client/docker-context.ts';
-import type { Warn } from './compose/interpolate.ts';
 import { readBytes } from './compose/read-text.ts';
 import { specError, toolFailed } from './error.ts';
+import { warn as printWarning } from './warn.ts';
 
 /** Key of Docker Hub in the docker CLI's configuration. */
 const HUB = 'https://index.docker.io/v1/';
@@ -48,7 +49,7 @@ type Login = z.output<typeof loginSchema>;
 export function registryAuthOf(
   image: string,
   env: NodeJS.ProcessEnv,
-  warn = (message: string) => console.error(`warning: ${message}`),
+  warn: Warn = printWarning,
 ): string | undefined {
   if (isHostImage(image)) return undefined;
   const server = serverOf(image);
@@ -56,7 +57,10 @@ export function registryAuthOf(
   if (login === undefined) {
     const [name, command] =
       server === HUB ? ['Docker Hub', 'docker login'] : [server, `docker login ${server}`];
-    warn(`--with-registry-auth found no login for ${name}: for private images, run '${command}'`);
+    warn(
+      `--with-registry-auth found no login for ${name}: for private images, run '${command}'`,
+      'not_there_yet',
+    );
     return undefined;
   }
   // Engines expect base64url with padding.
@@ -119,6 +123,7 @@ function fromVariable(server: string, env: NodeJS.ProcessEnv, warn: Warn): Login
   if (data === undefined)
     warn(
       'DOCKER_AUTH_CONFIG is ignored: it must be {"auths": {"REGISTRY": {"auth": "USER:PASSWORD in base64"}}}',
+      'ignored_like_docker',
     );
   const auth = data?.auths?.[server]?.auth;
   return auth === undefined ? undefined : decodeAuth(auth);

@@ -6,6 +6,7 @@ import { specError, usage } from '../cli/error.ts';
 import type { FaultNode } from '../faults/core/selectors.ts';
 import { withoutStack } from '../faults/core/stack-names.ts';
 import { isHostImage } from '../model/host-image.ts';
+import type { Warn } from '../model/warnings.ts';
 import { checkNames, requireService, STACK } from './compose-names.ts';
 import { chooseLoadTarget, tcpPortsOf } from './load-target.ts';
 import { expandRandomSteps } from './random-steps.ts';
@@ -19,7 +20,7 @@ export type ComposePlan = ReturnType<typeof planCompose>;
 export function planCompose(
   scenario: Scenario,
   compose: NonNullable<Scenario['compose']>,
-  warn: (message: string) => void,
+  warn: Warn,
 ) {
   const services = loadServices(compose.path, warn);
   const steps = expandSteps(scenario, plannedNodes(compose.nodes));
@@ -53,7 +54,7 @@ export function planCompose(
   };
 }
 
-function loadServices(path: string, warn: (message: string) => void) {
+function loadServices(path: string, warn: Warn) {
   const loaded = loadCompose({ paths: [path], env: process.env, stack: STACK, warn });
   return toStack(loaded, STACK, warn).services.map((service) => ({
     ...service,

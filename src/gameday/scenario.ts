@@ -8,6 +8,7 @@ import { located } from '../cli/compose/locations.ts';
 import { nameOfFile, readYamlFile } from '../cli/compose/yaml-file.ts';
 import type { KeyPath } from '../cli/compose/yaml-tree.ts';
 import { specError, usage } from '../cli/error.ts';
+import { warn } from '../cli/warn.ts';
 import {
   PLACEHOLDER,
   parseCheck,
@@ -63,7 +64,6 @@ export function scenarioPath(reference: string): string {
 
 /** @throws CliError CLI_SPEC with file and line. */
 export function readScenario(path: string, overrides: Overrides = {}): Scenario {
-  const warn = (message: string) => console.error(`warning: ${message}`);
   const isText = (keys: KeyPath) => keys.some((key) => TEXT_KEYS.has(key));
   const reading = { budget: new Budget(), warn, isText };
   const { tree, locations } = readYamlFile(path, reading, 'steps');

@@ -15,6 +15,11 @@ export const WARNINGS = {
     about: 'A compose key or flag that has no meaning in a swarm is ignored.',
     reason: 'Docker ignores it too, so files that work there must deploy.',
   },
+  no_meaning: {
+    about:
+      'A setting cannot apply where it stands, such as a tmpfs size on a volume, or another key overrides it.',
+    reason: 'It grants and protects nothing, and Docker deploys the file too.',
+  },
   file_choice: {
     about: 'Of several files, documents or keys that say the same thing, one is used.',
     reason: 'Docker Compose makes the same choice, and the warning names it.',
@@ -46,6 +51,10 @@ export const WARNINGS = {
   protection_removed: {
     about: 'An update removes an access rule, a schedule or an import mark that the object had.',
     reason: 'The new spec says so, and is obeyed.',
+  },
+  protection_kept: {
+    about: 'A rollback has kept a stricter access rule.',
+    reason: 'A rollback never loosens access, and everything else was rolled back.',
   },
   data_location: {
     about: 'A service will not see some existing data, or keeps data where a replacement loses it.',
@@ -110,7 +119,8 @@ export const WARNINGS = {
   },
 } as const satisfies Record<string, AllowedWarning>;
 
-export type WarningKind = keyof typeof WARNINGS;
+/** `relayed` is for code that only shows a `Warning`, such as one of the agent. */
+export type WarningKind = keyof typeof WARNINGS | 'relayed';
 
 /** Receives a warning, and decides how to show it. */
 export type Warn = (text: string, kind: WarningKind) => void;
@@ -118,10 +128,11 @@ export type Warn = (text: string, kind: WarningKind) => void;
 /** The text of a warning that has named its kind, on its way to a client. */
 export type Warning = string & { readonly isAllowed: true };
 
-export function listWarnings(
+export function collectWarnings(
   texts: { readonly [Kind in WarningKind]?: readonly string[] },
+  prefix = '',
 ): Warning[] {
-  return Object.values(texts).flat() as Warning[];
+  return Object.values(texts).flatMap((some) => some.map((text) => `${prefix}${text}` as Warning));
 }
 
 export const formatWarning = (text: string, _kind: WarningKind): string => `warning: ${text}`;

@@ -1,4 +1,5 @@
 /** Keeps the nodes' `authorized_keys` in step with the swarm's credentials, through the operator's own ssh login. */
+
 import { errorMessage } from '../base/error.ts';
 import {
   type AuthorizedKey,
@@ -11,6 +12,7 @@ import {
 import { type AgentClient, isForbidden, isNotFound } from '../cli/client/agent-client.ts';
 import { ignoreCliError } from '../cli/error.ts';
 import type { Credential } from '../model/access.ts';
+import { formatWarning } from '../model/warnings.ts';
 import { editKeyFile, type KeyShell, readKeyFile } from './key-file.ts';
 
 const PARALLEL_HOSTS_MAX = 8;
@@ -53,7 +55,7 @@ export class SshKeys {
       ignoreCliError(error);
       // An older release has no keys, and a caller that is no admin cannot install them.
       if (!isNotFound(error) && !isForbidden(error))
-        this.#print(`warning: ${failure}: ${errorMessage(error)}`);
+        this.#print(formatWarning(`${failure}: ${errorMessage(error)}`, 'next_step'));
       return undefined;
     });
     if (all === undefined) return false;
@@ -70,7 +72,10 @@ export class SshKeys {
       await editKeyFile(ssh, plan);
       for (const key of plan.shadowed)
         this.#print(
-          `warning: ${name}: sshd uses an earlier line of authorized_keys for the key of ${key.name}: ${key.hasShell ? 'delete that line' : 'issue another key'}`,
+          formatWarning(
+            `${name}: sshd uses an earlier line of authorized_keys for the key of ${key.name}: ${key.hasShell ? 'delete that line' : 'issue another key'}`,
+            'next_step',
+          ),
         );
       const names = own.flatMap((key) => (plan.shadowed.includes(key) ? [] : key.name));
       if (names.length > 0) this.#print(`${name}: has the ssh keys of ${names.join(', ')}`);
@@ -128,7 +133,10 @@ export class SshKeys {
       const publicKey = known.get(credential.id);
       if (publicKey !== undefined) return { ...credential, publicKey };
       this.#print(
-        `warning: the swarm has only the fingerprint of the ssh key ${credential.name}, and no manager has its line: repeat its 'shoal access ssh-key' with --install`,
+        formatWarning(
+          `the swarm has only the fingerprint of the ssh key ${credential.name}, and no manager has its line: repeat its 'shoal access ssh-key' with --install`,
+          'next_step',
+        ),
       );
       return [];
     });
@@ -144,7 +152,9 @@ export class SshKeys {
     for (let at = 0; at < hosts.length; at += PARALLEL_HOSTS_MAX) {
       const batch = hosts.slice(at, at + PARALLEL_HOSTS_MAX).map((host) =>
         work(host).catch((error) => {
-          this.#print(`warning: ${host.name}: ${failure}: ${errorMessage(error)}`);
+          this.#print(
+            formatWarning(`${host.name}: ${failure}: ${errorMessage(error)}`, 'next_step'),
+          );
           return false;
         }),
       );

@@ -10,6 +10,7 @@ import { addAgentFlags } from '../../src/agent/command.ts';
 import { AGENT_RULES } from '../../src/api/core/route-table.ts';
 import { packageRoot } from '../../src/base/io/package-root.ts';
 import { makeProgram } from '../../src/commands.ts';
+import { WARNINGS } from '../../src/model/warnings.ts';
 import { readAgentSurface } from './agent-surface.ts';
 import { updateChangelog } from './changes.ts';
 import { describeCommands } from './commands.ts';
@@ -44,6 +45,11 @@ async function update(isCheck: boolean): Promise<string[]> {
     'docs/reference/metrics.md': (page) => replaceTable(page, listMetrics(surface)),
     [USER_ROUTES]: (page) => replaceTable(page, listRoutes(surface, described, 'users')),
     [AGENT_ROUTES]: (page) => replaceTable(page, listRoutes(surface, described, 'agents')),
+    'docs/reference/warnings.md': (page) =>
+      replaceTable(page, [
+        ['warning', 'why the command succeeds'],
+        ...Object.values(WARNINGS).map(({ about, reason }) => [about, reason]),
+      ]),
     'docs/reference/limits.md': updateLimits,
     'CHANGELOG.md': updateChangelog,
   };

@@ -9,6 +9,7 @@ import {
 import { errorMessage } from '../../base/error.ts';
 import { addHousekeeping } from '../../base/io/housekeeping.ts';
 import { CLIENT_NAME, type Manager, RESTRICTED_NAME } from '../../control/index.ts';
+import { formatDockerWarning } from '../../model/warnings.ts';
 import type { AgentConfig, ApiTls } from '../host/config.ts';
 import type { Log } from '../host/log.ts';
 import type { Reloader } from '../host/reloader.ts';
@@ -31,8 +32,11 @@ export function tcpWarnings({ tcpAddress }: AgentConfig): string[] {
   if (tcpAddress === undefined) return [];
   const { host, port } = tcpAddress;
   return [
-    `WARNING: API is accessible on http://${host}:${port} without encryption.
+    formatDockerWarning(
+      `API is accessible on http://${host}:${port} without encryption.
          Access to the remote API is equivalent to root access on the host.`,
+      'status_report',
+    ),
   ];
 }
 

@@ -19,6 +19,7 @@ import {
 import { checkTemplates } from '../../model/templates.ts';
 import { hasHostName, resolveUpdate, type UpdateKind } from '../../model/update-config.ts';
 import { forecastUnready } from '../../model/updates/forecast.ts';
+import { collectWarnings, type Warning } from '../../model/warnings.ts';
 import { badRequest, controlRefusal } from '../wire/errors.ts';
 import { backupWarnings } from './backup-spec.ts';
 import { protectionWarnings } from './name-protection.ts';
@@ -141,18 +142,24 @@ export function checkImageMounts(version: string, spec: ServiceSpec, stored?: Se
  *
  * @param interfaces Those of this node that have an address. Without them, `shoal.bind` is not checked.
  */
-export function serviceWarnings(spec: ServiceSpec, interfaces?: readonly string[]): string[] {
-  const ofLabels = [
-    ...labelCaveats(spec.labels),
-    ...(interfaces ? bindWarnings(spec.labels, interfaces) : []),
-    ...endpointWarnings(spec),
-    ...protectionWarnings(spec),
-    ...socketWarnings(spec),
-    ...scheduleWarnings(spec),
-    ...backupWarnings(spec),
-    ...placementWarnings(spec.task.placement),
-  ];
-  return ofLabels.map((text) => `service ${spec.name}: ${text}`);
+export function serviceWarnings(spec: ServiceSpec, interfaces?: readonly string[]): Warning[] {
+  return collectWarnings(
+    {
+      ambiguous_value: labelCaveats(spec.labels),
+      not_there_yet: [
+        ...(interfaces ? bindWarnings(spec.labels, interfaces) : []),
+        ...placementWarnings(spec.task.placement),
+      ],
+      no_meaning: endpointWarnings(spec),
+      explicit_risk: [
+        ...protectionWarnings(spec),
+        ...socketWarnings(spec),
+        ...scheduleWarnings(spec),
+        ...backupWarnings(spec),
+      ],
+    },
+    `service ${spec.name}: `,
+  );
 }
 
 /** These options are not refused, because stacks that have them have always been deployed. */

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Caller } from '../../model/access.ts';
 import type { DeployLockRef } from '../../model/releases.ts';
+import type { WarningKind } from '../../model/warnings.ts';
 import type { AGENT_RULES, RouteRule } from '../core/route-table.ts';
 import type { RefusalContext } from '../wire/errors.ts';
 
@@ -27,7 +28,7 @@ export interface Call {
   /** The body of a route that takes no JSON. */
   readonly stream: AsyncIterable<Uint8Array>;
   /** Adds the header `Shoal-Warning` for each text: for answers in which Docker's API has no field for warnings. */
-  warn(texts: readonly string[]): void;
+  warn(texts: readonly string[], kind: WarningKind): void;
 }
 
 /** Announces the time of the event that is written next, so that older ones go first. `Infinity`: no past event follows. */

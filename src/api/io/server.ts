@@ -335,7 +335,7 @@ export class ApiServer {
       if (route.readsSwarm || turn) markStale(response, await this.#backend.freshen());
       if (turn) requireManager(this.#backend).checkDeployLock(turn);
       const unused = route.replacesSwarm ? this.#backend.unusedState?.() : undefined;
-      const warn = (texts: readonly string[]) => {
+      const warn: Call['warn'] = (texts) => {
         for (const text of texts) response.appendHeader('Shoal-Warning', encodeURI(text));
       };
       const call: Call = {
@@ -355,7 +355,10 @@ export class ApiServer {
       };
       const reply = await this.#recorder.run(request, () => found.route.handle(call));
       if (unused)
-        warn(this.#backend.unusedState?.().filter((text) => !unused.includes(text)) ?? []);
+        warn(
+          this.#backend.unusedState?.().filter((text) => !unused.includes(text)) ?? [],
+          'data_location',
+        );
       if (reply.kind === 'raw') await reply.serve(request, response);
       else send(response, request.method === 'HEAD', reply, this.#closing.signal);
       this.#recorder.end(request, response.statusCode);

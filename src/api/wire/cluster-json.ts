@@ -1,5 +1,6 @@
 import type { ClusterObject, ClusterSpec } from '../../model/swarm-model.ts';
 import { DEFAULT_CLUSTER_CA } from '../../model/swarm-model.ts';
+import { formatDockerWarning } from '../../model/warnings.ts';
 import { list, metaJson, number } from './go-json.ts';
 import type { LocalSwarm } from './records.ts';
 import { nanosecondsOf } from './time.ts';
@@ -59,10 +60,13 @@ export function clusterJson(cluster: ClusterObject) {
   };
 }
 
-const TWO_MANAGERS_WARNING = `WARNING: Running Swarm in a two-manager configuration. This configuration provides
+const TWO_MANAGERS_WARNING = formatDockerWarning(
+  `Running Swarm in a two-manager configuration. This configuration provides
          no fault tolerance, and poses a high risk to lose control over the cluster.
          Refer to https://docs.docker.com/engine/swarm/admin_guide/ to configure the
-         Swarm for fault-tolerance.`;
+         Swarm for fault-tolerance.`,
+  'status_report',
+);
 
 export function swarmWarnings(local: LocalSwarm): readonly string[] {
   return local.controlAvailable && local.managers === 2 ? [TWO_MANAGERS_WARNING] : [];

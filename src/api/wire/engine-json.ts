@@ -1,3 +1,4 @@
+import { formatDockerWarning } from '../../model/warnings.ts';
 import { asList, asObject, asText, asTexts, type JsonValue } from './json-values.ts';
 import type { OverlayEndpoint } from './records.ts';
 
@@ -53,8 +54,10 @@ export function mergedInfo(own: unknown, engine: unknown): unknown {
 /** The agent's info, with the reason why the engine's part is missing. */
 export function infoWithoutEngine(own: unknown): unknown {
   const ours = asObject(own);
-  const warning =
-    'WARNING: the container engine does not respond: this node starts no containers until it does';
+  const warning = formatDockerWarning(
+    'the container engine does not respond: this node starts no containers until it does',
+    'status_report',
+  );
   return { ...ours, Warnings: [...asList(ours['Warnings']), warning] };
 }
 

@@ -3,6 +3,7 @@ import { CUTOVER_HEADER } from '../../model/import-pin.ts';
 import type { RouteChanges } from '../../model/network-routes.ts';
 import { DEPLOY_LOCK_HEADER, SHARERS_HEADER, type StackHistory } from '../../model/releases.ts';
 import { NAMESPACE_LABEL } from '../../model/service-model.ts';
+import { formatDockerWarning } from '../../model/warnings.ts';
 import { CliError, ignoreCliError } from '../error.ts';
 import type { AgentClient } from './agent-client.ts';
 import type {
@@ -63,7 +64,7 @@ export class SwarmApi {
 
   #warn(message: string): void {
     if (this.#options.warn) this.#options.warn(message);
-    else console.error(`WARNING: ${printable(message)}`);
+    else console.error(printable(formatDockerWarning(message, 'relayed')));
   }
 
   /** Returns the problems, nodes, services and ports of the swarm; on a worker, those that it knows. */

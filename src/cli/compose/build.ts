@@ -106,7 +106,8 @@ function convertBuild(
   const where = `services.${name}.build`;
   const build = checkBuild(service.build, where);
   for (const [key, reason] of Object.entries(IGNORED))
-    if (build[key as keyof typeof IGNORED]) context.warn(`${where}.${key} is ignored: ${reason}`);
+    if (build[key as keyof typeof IGNORED])
+      context.warn(`${where}.${key} is ignored: ${reason}`, 'ignored_like_docker');
   if (build.dockerfile && build.dockerfile_inline !== undefined)
     throw specError(
       `${where}.dockerfile_inline`,
@@ -203,7 +204,10 @@ function secretsOf(
     if (definition?.external)
       throw specError(at, "a build cannot read the swarm's secrets: use file or environment");
     for (const key of Object.keys(owner))
-      warn(`${at}.${key} is ignored: set it in the Dockerfile's RUN --mount`);
+      warn(
+        `${at}.${key} is ignored: set it in the Dockerfile's RUN --mount`,
+        'ignored_like_docker',
+      );
     const defined = `secrets.${source}`;
     return { id: target ?? source, where: defined, source: sourceOf(definition, defined) };
   });

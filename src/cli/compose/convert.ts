@@ -165,6 +165,7 @@ function asOverlay(
   const without = dropped.length === 0 ? '' : `, without its ${dropped.join(' and ')}`;
   warn(
     `${where}.driver: services cannot use the driver ${driver}: the network is an overlay${without}`,
+    'no_meaning',
   );
   return keepsAddresses ? { ...rest, ipam } : rest;
 }

@@ -22,7 +22,7 @@ export function findComposeFiles(
   if (listed) return listed.split(variables('COMPOSE_PATH_SEPARATOR') || ':');
   for (let folder = start; ; folder = dirname(folder)) {
     const found = NAMES.filter((name) => existsSync(join(folder, name)));
-    if (found.length > 1) warn(`${found.join(' and ')} exist: using ${found[0]}`);
+    if (found.length > 1) warn(`${found.join(' and ')} exist: using ${found[0]}`, 'file_choice');
     if (found[0] !== undefined) return [relative(start, join(folder, found[0]))];
     if (folder === dirname(folder))
       throw usage(

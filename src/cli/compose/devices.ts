@@ -1,7 +1,7 @@
 import { DEVICE_LIST, isCdiKind, isCdiName, UNIT_REQUEST } from '../../model/device-values.ts';
 import type { Labels } from '../../model/swarm-model.ts';
+import type { Warn } from '../../model/warnings.ts';
 import { specError } from '../error.ts';
-import type { Warn } from './interpolate.ts';
 import type { ComposeDeviceRequest, ComposeService } from './model.ts';
 
 /** These drivers of Docker have a vendor in CDI. */
@@ -17,7 +17,7 @@ export function convertDevices(service: ComposeService, where: string, warn: War
   const gpus = service.gpus ?? [];
   const reservedKey = 'deploy.resources.reservations.devices';
   if (reserved.length > 0 && gpus.length > 0)
-    warn(`${where}.gpus is ignored: ${reservedKey} applies`);
+    warn(`${where}.gpus is ignored: ${reservedKey} applies`, 'no_meaning');
   const [requestKey, requests] = reserved.length > 0 ? [reservedKey, reserved] : ['gpus', gpus];
   const byKey: readonly (readonly [string, Labels])[] = [
     ['devices', convertPaths(service.devices ?? [], `${where}.devices`)],
@@ -30,7 +30,7 @@ export function convertDevices(service: ComposeService, where: string, warn: War
       (name) => (service.labels?.[name] ?? labels[name]) !== labels[name],
     );
     if (own === undefined) Object.assign(converted, labels);
-    else warn(`${where}.${key} is ignored: the label ${own} applies`);
+    else warn(`${where}.${key} is ignored: the label ${own} applies`, 'no_meaning');
   }
   return converted;
 }
@@ -68,7 +68,7 @@ function convertRequests(
   const where = `${list}[0]`;
   const { count, device_ids: ids = [], options } = request;
   if (options !== undefined)
-    warn(`${where}.options is ignored: the node's CDI file sets up the device`);
+    warn(`${where}.options is ignored: the node's CDI file sets up the device`, 'no_meaning');
   if (count !== undefined && ids.length > 0)
     throw specError(where, 'count and device_ids are mutually exclusive: remove one');
   const kind = findKind(request, where);

@@ -1,5 +1,6 @@
 import { resolve } from 'node:path';
 import { splitPair } from '../../base/split-pair.ts';
+import type { Warn } from '../../model/warnings.ts';
 import { type CliError, specError } from '../error.ts';
 import type { Budget } from './budget.ts';
 import {
@@ -8,7 +9,6 @@ import {
   interpolate,
   metered,
   type Variables,
-  type Warn,
 } from './interpolate.ts';
 import { aboutKey } from './locations.ts';
 import type { ComposeService } from './model.ts';
@@ -70,6 +70,7 @@ export function readEnvironment(
       if (differs !== undefined)
         warn(
           `${file.path}: 'docker stack deploy' reads ${differs} literally, with quotes, comments and $`,
+          'ambiguous_value',
         );
     }
   });
@@ -273,7 +274,7 @@ export function parseEnvFile(text: string, path: string, warn: Warn): readonly E
       offset = valueOffset + whole.length;
       const restEnd = endOfLine(source, offset);
       if (!/^\s*(#.*)?$/.test(source.slice(offset, restEnd)))
-        warn(`${where}: text after the closing quote of ${name} is ignored`);
+        warn(`${where}: text after the closing quote of ${name} is ignored`, 'ignored_like_docker');
       offset = restEnd + 1;
       continue;
     }

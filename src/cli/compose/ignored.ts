@@ -1,5 +1,5 @@
+import type { Warn } from '../../model/warnings.ts';
 import { BUILD_KEYS, HARMLESS, IGNORED, UNSUPPORTED } from './ignored-keys.ts';
-import type { Warn } from './interpolate.ts';
 import type { ComposeFile, ComposeService } from './model.ts';
 import { findExposedHttpPort } from './ports.ts';
 
@@ -15,13 +15,17 @@ export function warnIgnored(
   const harmless = new Set(services.flatMap(([, service]) => harmlessKeys(service)));
   if (harmless.size > 0) {
     const names = harmless.has('container_name') ? "; services resolve by the service's name" : '';
-    warn(`ignored, and not needed in a swarm: ${[...harmless].toSorted().join(', ')}${names}`);
+    warn(
+      `ignored, and not needed in a swarm: ${[...harmless].toSorted().join(', ')}${names}`,
+      'ignored_like_docker',
+    );
   }
   for (const [name, service] of services)
     for (const [key, reason] of ignoredOfService(service))
       if (!builds.has(name) || !BUILD_KEYS.includes(key))
-        warn(`services.${name}.${key} is ignored: ${reason}`);
-  for (const [path, reason] of ignoredOfDefinitions(file)) warn(`${path} is ignored: ${reason}`);
+        warn(`services.${name}.${key} is ignored: ${reason}`, 'ignored_like_docker');
+  for (const [path, reason] of ignoredOfDefinitions(file))
+    warn(`${path} is ignored: ${reason}`, 'ignored_like_docker');
 }
 
 function harmlessKeys(service: ComposeService): readonly string[] {

@@ -2,8 +2,6 @@ import { specError } from '../error.ts';
 import type { Budget } from './budget.ts';
 import { assertAllSet, hasUnset, placeholderOf, restoreReferences } from './unset.ts';
 
-export type Warn = (message: string) => void;
-
 /** Looks up a variable; `undefined` if it is not set. */
 export type Variables = (name: string) => string | undefined;
 

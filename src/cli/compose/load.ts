@@ -1,6 +1,7 @@
 import { homedir } from 'node:os';
 import { basename, dirname, resolve } from 'node:path';
 import { stringify } from 'yaml';
+import type { Warn } from '../../model/warnings.ts';
 import { CliError } from '../error.ts';
 import type { Overlay } from './absolute-paths.ts';
 import { Budget } from './budget.ts';
@@ -9,7 +10,7 @@ import { convertStack, type Stack } from './convert.ts';
 import { isEnabled, withoutExtensions, withoutIgnored, withoutUnneeded } from './deployed.ts';
 import { type EnvFileReading, readEnvironment, readLabels } from './env-file.ts';
 import { assertCompleteImages, type IncompleteImage } from './image-variables.ts';
-import { escapeDollars, metered, resolved, type Variables, type Warn } from './interpolate.ts';
+import { escapeDollars, metered, resolved, type Variables } from './interpolate.ts';
 import { type Locator, located } from './locations.ts';
 import { entriesOf, isTree, type Tree } from './merge.ts';
 import { type ComposeFile, type ComposeService, checkCompose } from './model.ts';
@@ -67,6 +68,7 @@ export function loadCompose(options: LoadOptions): LoadedCompose {
       projectName = normalProjectName(project.declaredName(paths, given) || basename(folder));
       warn(
         `${name} is '${projectName}' here, but a deployment uses the stack's name: set it to that name`,
+        'ambiguous_value',
       );
     }
     return projectName;
@@ -175,10 +177,10 @@ const normalProjectName = (name: string) =>
 /** Passes each warning on once, up to a limit. */
 export function withoutRepeats(warn: Warn): Warn {
   const shown = new Set<string>();
-  return (message) => {
+  return (message, kind) => {
     if (shown.size > WARNINGS_MAX || shown.has(message)) return;
     shown.add(message);
-    warn(shown.size > WARNINGS_MAX ? 'further warnings are not shown' : message);
+    warn(shown.size > WARNINGS_MAX ? 'further warnings are not shown' : message, kind);
   };
 }
 

@@ -1,6 +1,6 @@
 import { lowerKeywords } from '../../model/labels.ts';
 import { NAMESPACE_LABEL } from '../../model/service-model.ts';
-import type { Warn } from './interpolate.ts';
+import type { Warn } from '../../model/warnings.ts';
 
 export interface ConvertContext {
   readonly stack: string;

@@ -3,7 +3,6 @@ import { listTcpPorts } from '../../model/container-ports.ts';
 import type { PortsJson } from '../client/docker-json.ts';
 import { specError } from '../error.ts';
 import type { Budget } from './budget.ts';
-import type { Warn } from './interpolate.ts';
 import type { ComposePort, ComposeService } from './model.ts';
 
 /** A port in Docker's API. */
@@ -25,7 +24,7 @@ export function convertPorts(
   ports: readonly ComposePort[],
   label: string | undefined,
   where: string,
-  { budget, warn }: { readonly budget: Budget; readonly warn: Warn },
+  { budget }: { readonly budget: Budget },
 ) {
   const found = new Map<string, { readonly json: PortJson; readonly addresses: Set<string> }>();
   for (const [at, port] of ports.entries()) {
@@ -49,8 +48,9 @@ export function convertPorts(
     addresses.values().some((one) => wildcardsOver(one).some((wider) => addresses.has(wider))),
   );
   if (widened !== undefined && label === undefined)
-    warn(
-      `${where}: port ${widened.json.PublishedPort ?? widened.json.TargetPort} is published on all addresses, although one entry names a single address: remove the other entry, or use 'ports: !override'`,
+    throw specError(
+      where,
+      `port ${widened.json.PublishedPort ?? widened.json.TargetPort} would be published on all addresses, although one entry names a single address: remove the other entry, or use 'ports: !override'`,
     );
   const sets = all.map(({ addresses }) => addresses);
   return { ports: all.map(({ json }) => json), bind: label ?? commonAddresses(sets, where) };

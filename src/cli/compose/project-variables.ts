@@ -35,6 +35,9 @@ function disablesEnvFile(variables: Variables, { warn }: EnvFileReading): boolea
   const value = resolved(variables)('COMPOSE_DISABLE_ENV_FILE') || 'false';
   if (/^(?:1|t|true)$/i.test(value)) return true;
   if (!/^(?:0|f|false)$/i.test(value))
-    warn(`COMPOSE_DISABLE_ENV_FILE is ignored: it must be true or false, not '${value}'`);
+    warn(
+      `COMPOSE_DISABLE_ENV_FILE is ignored: it must be true or false, not '${value}'`,
+      'ignored_like_docker',
+    );
   return false;
 }

@@ -1,6 +1,6 @@
+import type { Warn } from '../../model/warnings.ts';
 import type { Json } from '../client/docker-json.ts';
 import { specError } from '../error.ts';
-import type { Warn } from './interpolate.ts';
 import type { ComposeService } from './model.ts';
 import { fieldsIfAny } from './spec-parts.ts';
 import { DECIMAL, parseBytes } from './units.ts';
@@ -30,7 +30,7 @@ export function convertResources(service: ComposeService, where: string, warn: W
     const preferred = read(`deploy.resources.${key}`, amount, parse);
     const own = read(ownKey, service[ownKey], parse);
     if (own !== undefined && own !== (preferred ?? own))
-      warn(`${where}.${ownKey} is ignored: deploy.resources.${key} applies`);
+      warn(`${where}.${ownKey} is ignored: deploy.resources.${key} applies`, 'no_meaning');
     return preferred ?? own;
   };
   const memoryBytes = either('limits.memory', limits?.memory, 'mem_limit', parseMemory);
@@ -71,7 +71,7 @@ function swapBytes(
   const totalBytes = limit === '-1' ? -1 : parseBytes(limit, where);
   if (totalBytes === 0) return undefined;
   if (!memoryBytes) {
-    warn(`${where} is ignored: set mem_limit or deploy.resources.limits.memory`);
+    warn(`${where} is ignored: set mem_limit or deploy.resources.limits.memory`, 'no_meaning');
     return undefined;
   }
   if (totalBytes === -1) return -1;

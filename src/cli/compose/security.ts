@@ -54,7 +54,11 @@ export function convertSecurity(
       privileges['AppArmor'] = { Mode: APPARMOR_MODES.get(value) };
     else if (name === 'label' && value === 'disable') selinux['Disable'] = true;
     else if (name === 'label' && SELINUX_FIELD.test(field)) selinux[titleCase(field)] = label;
-    else context.warn(`${where}[${at}] is ignored: a service has no option '${option}'`);
+    else
+      context.warn(
+        `${where}[${at}] is ignored: a service has no option '${option}'`,
+        'ignored_like_docker',
+      );
   }
   return fieldsIfAny({ ...privileges, SELinuxContext: fieldsIfAny(selinux) });
 }

@@ -114,7 +114,7 @@ export class ServiceConverter {
   }
 
   #ignore(key: string, reason: string): void {
-    this.#context.warn(`${this.#at(key)} is ignored: ${reason}`);
+    this.#context.warn(`${this.#at(key)} is ignored: ${reason}`, 'ignored_like_docker');
   }
 
   #duration(key: string, value: string | undefined): number | undefined {
@@ -288,6 +288,7 @@ export class ServiceConverter {
     if (Condition === 'any')
       this.#context.warn(
         `${this.#at('')} is restarted only after a failure: another service waits for its completion`,
+        'ambiguous_value',
       );
     return {
       RestartPolicy: { ...given, Condition: Condition === 'any' ? 'on-failure' : Condition },
@@ -376,6 +377,7 @@ export class ServiceConverter {
     if (label === undefined && published.bind !== undefined)
       this.#context.warn(
         `${where}: published only on ${published.bind} of each node, by the label ${BIND_LABEL}`,
+        'ambiguous_value',
       );
     return published;
   }

@@ -43,7 +43,7 @@ export function convertVolume(volume: ComposeVolume, context: VolumeContext, whe
   const long = typeof volume === 'string' ? parseShort(volume, context, where) : volume;
   for (const key of ['bind', 'volume', 'tmpfs', 'image'] as const)
     if (key !== long.type && long[key] !== undefined)
-      context.warn(`${where}.${key} is ignored: the mount has the type ${long.type}`);
+      context.warn(`${where}.${key} is ignored: the mount has the type ${long.type}`, 'no_meaning');
   if (long.type === 'bind') return bindMount(long, context, where);
   if (long.type === 'volume') return volumeMount(long, context, where);
   if (long.type === 'tmpfs') return tmpfsMount(long, where);
@@ -108,7 +108,8 @@ function parseShort(
   if (options.length > OPTIONS_MAX)
     throw specError(where, `a volume can have at most ${OPTIONS_MAX} options`);
   for (const option of options) {
-    const ignore = (why: string) => warn(`${where}: the option '${option}' is ignored: ${why}`);
+    const ignore = (why: string) =>
+      warn(`${where}: the option '${option}' is ignored: ${why}`, 'no_meaning');
     if (option === 'ro' || option === 'rw') volume.read_only = option === 'ro';
     else if (option === 'z' || option === 'Z') {
       if (type === 'bind') volume.bind = { ...volume.bind, selinux: option };
@@ -121,7 +122,7 @@ function parseShort(
       if (type === 'bind') volume.bind = { ...volume.bind, propagation: option };
       else ignore('it applies only to paths of the host');
     } else if (CONSISTENCIES.has(option))
-      warn(`the volume option '${option}' is ignored: it has no effect on Linux`);
+      warn(`the volume option '${option}' is ignored: it has no effect on Linux`, 'no_meaning');
     else if (option !== '') throw specError(where, describeUnknownOption(option));
   }
   for (const pair of [
@@ -156,11 +157,13 @@ function bindMount(
   if (bind?.selinux !== undefined && isContainer) {
     const obstacle = findRelabelObstacle(path, volume.target, bind.selinux);
     if (obstacle === undefined) relabelled.push(`${volume.target}:${bind.selinux}`);
-    else warn(`${where}: the SELinux option '${bind.selinux}' is ignored: ${obstacle}`);
+    else
+      warn(`${where}: the SELinux option '${bind.selinux}' is ignored: ${obstacle}`, 'no_meaning');
   }
   if (isContainer && !hasDevices && /^\/dev(\/|$)/.test(path) && !OPEN_DEVICES.test(path))
     warn(
       `${where}: ${path} is mounted, but the container may open only what is listed under devices`,
+      'ambiguous_value',
     );
   const BindOptions = fieldsIfAny({
     ...RECURSION[bind?.recursive ?? 'enabled'],

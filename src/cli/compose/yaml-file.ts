@@ -77,7 +77,7 @@ export function readYamlFile(
     const contents = isScalar(one.contents) ? one.contents.value : one.contents;
     if (contents === null && one.errors.length === 0) continue;
     if (document !== undefined) {
-      warn(`${name}: only the first of several YAML documents is used`);
+      warn(`${name}: only the first of several YAML documents is used`, 'file_choice');
       break;
     }
     const [error] = one.errors;
@@ -89,7 +89,7 @@ export function readYamlFile(
     document = one;
   }
   if (document === undefined && mayBeEmpty) {
-    warn(`${name}: the file is empty`);
+    warn(`${name}: the file is empty`, 'nothing_found');
     return { tree: {}, replaced: NONE_REPLACED, locations: [] };
   }
   if (document === undefined) throw specError(name, `the file is empty: it must define ${mainKey}`);

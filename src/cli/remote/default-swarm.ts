@@ -6,6 +6,7 @@ import { attempt } from '../../base/attempt.ts';
 import { ROUND_TRIP_MS_MAX } from '../../base/io/dial-host.ts';
 import { printable } from '../../base/printable.ts';
 import { readLabel } from '../../model/labels.ts';
+import { formatWarning } from '../../model/warnings.ts';
 import { formatSshAddress, hasShoalVariable, isNodeMachine } from '../client/address.ts';
 import { AgentClient } from '../client/agent-client.ts';
 import { renewDialer } from '../client/dialer.ts';
@@ -146,7 +147,10 @@ export async function chooseManager(swarm: Candidates, isQuiet = false): Promise
   const say = (line: string) => isQuiet || console.error(printable(line));
   if (answer.url !== first.url)
     say(
-      `warning: using ${answer.url}, and skipping ${first.url}: ${cause ?? 'it is slow, down or cut off'}`,
+      formatWarning(
+        `using ${answer.url}, and skipping ${first.url}: ${cause ?? 'it is slow, down or cut off'}`,
+        'other_target',
+      ),
     );
   else if (swarm.id !== undefined && readKnownSwarms().length > 1)
     say(`note: using ${answer.url}, of the first of the swarms in ${knownSwarmsPath()}`);

@@ -12,21 +12,25 @@ import { mappingOf, uniqueEntries } from '../flags.ts';
 
 // Converters of flag values to Docker's API. All throw CLI_SPEC with the name of the flag.
 
-const warnOfAddress = (address: string) =>
-  console.error(
-    `warning: --publish: address ${address} is ignored: use --label shoal.bind=${address}`,
+/** Ignoring the address would publish the port on all of them. */
+function refuseAddress(address: string): void {
+  if (address === '0.0.0.0' || address === '::') return;
+  throw specError(
+    '--publish',
+    `a service's port takes no address: remove it, and add --label shoal.bind=${address}`,
   );
+}
 
 /** `8080:80`, `8000-8010:80-90/udp`, or `published=8080,target=80,protocol=tcp,mode=ingress`. */
 export function publishOf(value: string): readonly PortJson[] {
   const where = '--publish';
-  if (!value.includes('=')) return convertPort(value, where, warnOfAddress);
+  if (!value.includes('=')) return convertPort(value, where, refuseAddress);
   const fields = readFields(value, where, ['published', 'target', 'protocol', 'mode']);
   const { target, published, protocol = 'tcp', mode = 'ingress' } = fields;
   if (target === undefined)
     throw specError(where, `target is missing in '${value}': add target=VALUE`);
   const numbers = published === undefined ? target : `${published}:${target}`;
-  return convertPort(`${numbers}/${protocol}`, where, warnOfAddress).map((port) => ({
+  return convertPort(`${numbers}/${protocol}`, where, refuseAddress).map((port) => ({
     ...port,
     PublishMode: mode,
   }));

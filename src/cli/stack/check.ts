@@ -7,6 +7,7 @@ import {
   type ServiceSpec,
 } from '../../model/service-model.ts';
 import { areDisjointSites, type Site } from '../../model/sites.ts';
+import { collectWarnings, type Warning } from '../../model/warnings.ts';
 import type { NetworkJson, ServiceJson } from '../client/docker-json.ts';
 import type { SwarmApi } from '../client/swarm-api.ts';
 import type { Stack, StackNetwork, StackService } from '../compose/convert.ts';
@@ -31,7 +32,7 @@ interface Plan extends PlannedServices {
   readonly networkIds: ReadonlyMap<string, string>;
   readonly pruned: readonly ServiceJson[];
   /** About changes that the deployment cannot apply. */
-  readonly warnings: readonly string[];
+  readonly warnings: readonly Warning[];
 }
 
 /**
@@ -110,7 +111,7 @@ export async function planStack(
     pruned: all.filter(isPruned),
     services,
     others,
-    warnings: [...unapplied, ...routes.warnings],
+    warnings: collectWarnings({ nothing_to_change: [...unapplied, ...routes.warnings] }),
   };
 }
 

@@ -37,6 +37,7 @@ import { STACK_VIEW } from '../format/views.ts';
 import { printJson } from '../output.ts';
 import { registryAuthOf } from '../registry-auth.ts';
 import { CONTINUE_FLAG } from '../service/flags.ts';
+import { warn } from '../warn.ts';
 import { planBlobs } from './blobs.ts';
 import { planStack } from './check.ts';
 import { type DeployOptions, deployStack } from './deploy.ts';
@@ -85,8 +86,6 @@ interface StackFlags
   readonly resolveImage: ImageOptions['resolveImage'];
   readonly waitTimeout: string;
 }
-
-const warn = (message: string) => console.error(`warning: ${printable(message)}`);
 
 function toLoadOptions(flags: FileFlags, stack?: string): LoadOptions {
   const options = { env: process.env, warn, envFiles: flags.envFile };
@@ -332,7 +331,7 @@ function warnAsDeployment(loaded: LoadedCompose): void {
     toStack(loaded, 'STACK', warn);
   } catch (error) {
     if (!(error instanceof CliError)) throw error;
-    warn(`the file cannot be deployed: ${error.message}`);
+    warn(`the file cannot be deployed: ${error.message}`, 'undeployable_file');
   }
 }
 

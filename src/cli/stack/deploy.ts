@@ -69,7 +69,7 @@ export async function changeStack(
       ? await DeployLock.take(api, history, origin, stack.services)
       : undefined;
     if (needsLock && lock === undefined) continue;
-    for (const warning of deployment.warnings) options.warn(warning);
+    for (const warning of deployment.warnings) options.warn(warning, 'relayed');
     await runDeployment(lock?.api ?? api, deployment, lock, watch, options);
     return deployment.hasChanges;
   }

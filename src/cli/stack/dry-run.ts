@@ -28,7 +28,10 @@ export async function previewStack(api: SwarmApi, stack: Stack, options: DeployO
   const { warn, print, steps, waiting } = options;
   const history = await api.stackHistory(stack.name);
   if (history.turn !== undefined)
-    warn(`the ${describeOrigin(history.turn.origin)} is still changing ${stack.name}`);
+    warn(
+      `the ${describeOrigin(history.turn.origin)} is still changing ${stack.name}`,
+      'continues_later',
+    );
   const deployment = await planDeployment(
     api,
     { stack, origin: { kind: 'deploy' } },
@@ -37,7 +40,7 @@ export async function previewStack(api: SwarmApi, stack: Stack, options: DeployO
   );
   if (history.checksGrants) await checkGrants(api, deployment, { ...options, isDryRun: true });
   for (const warning of new Set([...deployment.warnings, ...(await predictWarnings(deployment))]))
-    warn(warning);
+    warn(warning, 'relayed');
   const lines = await describeDeployment(api, deployment, steps, await api.client.get('/nodes'));
   for (const line of lines) print(line);
   print(lines.length > 0 ? 'Dry run: nothing was changed' : `${stack.name} is up to date`);

@@ -1,4 +1,5 @@
 import { STACK_CHECK_OBJECTS_MAX } from '../../model/releases.ts';
+import type { Warn } from '../../model/warnings.ts';
 import type { BlobCollection } from '../client/docker-json.ts';
 import type { SwarmApi } from '../client/swarm-api.ts';
 import { about } from '../error.ts';
@@ -13,7 +14,7 @@ const REQUEST_BYTES_MAX = 4 << 20;
 export async function checkGrants(
   api: SwarmApi,
   { stack, newNetworks, networkIds, blobs, services, ids }: Deployment,
-  { steps, isDryRun, warn }: PlanOptions & { readonly warn: (message: string) => void },
+  { steps, isDryRun, warn }: PlanOptions & { readonly warn: Warn },
 ): Promise<void> {
   const sent = await Promise.all(
     services
@@ -36,7 +37,7 @@ export async function checkGrants(
     count > STACK_CHECK_OBJECTS_MAX ||
     Buffer.byteLength(JSON.stringify(request)) > REQUEST_BYTES_MAX
   )
-    return warn('the stack is too large to check its grants in advance: split it');
+    return warn('the stack is too large to check its grants in advance: split it', 'limited_view');
   const query = isDryRun ? '?unsent=true' : '';
   await about(
     'nothing was deployed',

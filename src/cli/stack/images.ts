@@ -3,9 +3,9 @@ import { isHostImage } from '../../model/host-image.ts';
 import { familiarImageName, splitRegistry } from '../../model/image-name.ts';
 import { isBuiltImage } from '../../model/images.ts';
 import { IMAGE_LABEL } from '../../model/service-model.ts';
+import type { Warn } from '../../model/warnings.ts';
 import { containerOf, type Json, type PlatformJson, withContainer } from '../client/docker-json.ts';
 import type { SwarmApi } from '../client/swarm-api.ts';
-import type { Warn } from '../compose/interpolate.ts';
 import { refusedWith } from '../error.ts';
 import { type ImageLookUp, lookUpImage } from '../image-look-up.ts';
 import type { PlannedService } from './step.ts';
@@ -63,6 +63,7 @@ export function imageResolver(api: SwarmApi, options: ImageOptions, stop: AbortS
       if (isBuiltImage(name) && inFile === image)
         options.warn(
           `service ${present?.Spec.Name} ran an uploaded copy of ${image}, which its nodes must now pull: if they cannot, deploy again with --push-images`,
+          'next_step',
         );
     }
     if (kept === undefined) return { spec, auth };
@@ -113,7 +114,8 @@ export function imageResolver(api: SwarmApi, options: ImageOptions, stop: AbortS
     const isDefault = mode === undefined && optOutFlag === undefined;
     const remedy = isDefault ? '; if a registry has it, deploy with --resolve-image always' : '';
     const message = `image ${image} was not resolved to a digest: ${result.reason}`;
-    if (!warned.has(image)) options.warn(message + (cause === undefined ? '' : remedy));
+    if (!warned.has(image))
+      options.warn(message + (cause === undefined ? '' : remedy), 'unpinned_image');
     warned.add(image);
   }
 

@@ -1,6 +1,7 @@
 import { declaredClusterKey, deriveMemberKey } from '../../model/cluster-members.ts';
 import type { DeployedSpec } from '../../model/cluster-warnings.ts';
 import type { ReleaseOrigin } from '../../model/releases.ts';
+import { collectWarnings } from '../../model/warnings.ts';
 import type { BlobCollection, Json } from '../client/docker-json.ts';
 import type { SwarmApi } from '../client/swarm-api.ts';
 import type { Stack } from '../compose/convert.ts';
@@ -79,7 +80,7 @@ export async function planDeployment(
     const kept = await keepAnonymousVolumes(api, stack, wanted, async (one) =>
       isOnlyScaled({ ...wanted, spec: await withVersions(one, ids, steps) }, plan.networkIds),
     );
-    if (kept) warnings.push(kept.warning);
+    if (kept) warnings.push(...collectWarnings({ data_location: [kept.warning] }));
     const service = kept ? { ...wanted, spec: kept.spec } : wanted;
     const spec = await withVersions(service.spec, ids, steps);
     const decision = await decideService(api, { ...service, spec }, plan.networkIds);
@@ -93,7 +94,7 @@ export async function planDeployment(
       (await previewUpdate({ ...decided, spec }, present, plan.networkIds));
     members.push({ spec: parsed, restarts: !!update && changesTasks(update.before, update.after) });
   }
-  warnings.push(...listClusterWarnings(members));
+  warnings.push(...collectWarnings({ continues_later: listClusterWarnings(members) }));
   const hasChanges =
     plan.newNetworks.length + plan.routeUpdates.length + plan.pruned.length > 0 ||
     [...blobs, ...services].some(({ isKept }) => !isKept);

@@ -26,11 +26,12 @@ export async function takeSample(client: AgentClient, nodeClient: AgentClient): 
   return { overview, usages };
 }
 
-/** Names the nodes that were asked, and gave no figures. A node that is down runs nothing that the swarm counts. */
-export const listMissing = ({ overview, usages }: TopSample): string[] =>
-  overview.nodes
+/** Names the nodes whose figures are missing. One that is down runs nothing that counts, and a metered one is never asked. */
+export const listMissing = ({ overview: { scope, nodes }, usages }: TopSample): string[] =>
+  nodes
+    .filter(({ id, state }) => state !== 'down' && !usages.has(id))
     .filter(
-      ({ id, state, answer }) => state !== 'down' && answer !== 'not_asked' && !usages.has(id),
+      ({ state, answer }) => answer !== 'not_asked' || (scope === 'swarm' && state !== 'ready'),
     )
     .map(({ name }) => `${name} gave no figures: see 'shoal status'`);
 

@@ -647,7 +647,7 @@ t.test('loads or refuses any damaged compose or env file with a message', async 
   await t.resolves(fc.assert(property, { seed: 1 }));
 });
 
-t.test('an override that names an address never leaves a port public in silence', async (t) => {
+t.test('an override that names an address never leaves a port public', async (t) => {
   const long = '{target: 80, published: 8087, host_ip: 127.0.0.1}';
   const rows = [
     ['"8087:80"', '"127.0.0.1:8087:80"', '127.0.0.1'],
@@ -655,7 +655,7 @@ t.test('an override that names an address never leaves a port public in silence'
     ['"0.0.0.0:8087:80"', '"127.0.0.1:8087:80"', '127.0.0.1'],
     ['"[::]:8087:80"', '"[::1]:8087:80"', '::1'],
     ['"8087:80"', '"127.0.0.1:8087:80", "[::1]:8087:80"', '127.0.0.1,::1'],
-    ['"127.0.0.1:8087:80"', '"8087:80"', undefined],
+    ['"127.0.0.1:8087:80"', '"8087:80"', 'public'],
     ['"8087-8088:80-81"', '"127.0.0.1:8087:80"', 'refused'],
     ['"[::]:8087:80", "81:81"', '"127.0.0.1:8087:80"', 'refused'],
   ] as const;
@@ -668,14 +668,17 @@ t.test('an override that names an address never leaves a port public in silence'
       };
       const load = () => stackOf(t, files, isExtended ? {} : { paths: Object.keys(files) });
       const about = `${base} and ${override}`;
-      if (bind === 'refused') {
-        t.throws(load, { message: /a service has one set of addresses/ }, about);
+      if (bind === 'refused' || bind === 'public') {
+        const message =
+          bind === 'public'
+            ? /8087 would be published on all addresses/
+            : /a service has one set of addresses/;
+        t.throws(load, { message }, about);
         continue;
       }
       const { stack, warnings } = load();
       t.equal((specOf(stack, 'a')['Labels'] as Json)['shoal.bind'], bind, about);
-      const warning = bind ? `published only on ${bind} ` : '8087 is published on all addresses';
-      t.match(warnings, { length: 1, 0: warning }, about);
+      t.match(warnings, { length: 1, 0: `published only on ${bind} ` }, about);
     }
 });
 

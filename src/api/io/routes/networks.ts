@@ -11,6 +11,7 @@ import {
 import { formatProblem } from '../../../model/problem-texts.ts';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.ts';
 import type { NetworkObject } from '../../../model/swarm-model.ts';
+import { collectWarnings } from '../../../model/warnings.ts';
 import { type ApiBackend, requireManager } from '../../core/backend.ts';
 import { networkViolations } from '../../core/deployer/objects.ts';
 import { violation } from '../../core/deployer/scope.ts';
@@ -111,15 +112,15 @@ export function networkRoutes(backend: ApiBackend): Route[] {
         const manager = requireManager(backend);
         assertWithinScope(backend, call.caller, (scope) => networkViolations(scope, spec));
         const network = await manager.createNetwork(spec);
-        const warnings = [
-          ...manager.subnetConflicts([network]).map(formatProblem),
-          ...gatewayWarnings(network, manager),
-          ...[
-            ...optionWarnings(network),
-            ...mtuWarnings(network, backend.networkMtuBytes?.(network)),
-            ...labelCaveats(spec.labels),
-          ].map((text) => `network ${spec.name}: ${text}`),
-        ];
+        const named = (texts: readonly string[]) =>
+          texts.map((text) => `network ${spec.name}: ${text}`);
+        const warnings = collectWarnings({
+          explicit_risk: manager.subnetConflicts([network]).map(formatProblem),
+          not_there_yet: gatewayWarnings(network, manager),
+          ignored_like_docker: named(optionWarnings(network)),
+          host_setup: named(mtuWarnings(network, backend.networkMtuBytes?.(network))),
+          ambiguous_value: named(labelCaveats(spec.labels)),
+        });
         return json({ Id: network.id, Warning: warnings.join('; ') }, 201);
       },
       refusalContext: () => ({ creatingNetwork: true }),
@@ -129,7 +130,12 @@ export function networkRoutes(backend: ApiBackend): Route[] {
       const manager = requireManager(backend);
       const network = await manager.updateRoutes(find(call.param('id')).id, changes);
       const caveats = labelCaveats({ [ROUTES_LABEL]: changes.add.join() });
-      return json({ warnings: [...caveats, ...gatewayWarnings(network, manager)] });
+      return json({
+        warnings: collectWarnings({
+          ambiguous_value: caveats,
+          not_there_yet: gatewayWarnings(network, manager),
+        }),
+      });
     }),
     plainRoute('POST', '/shoal/v1/ingress/move', async () => {
       const { id, subnets } = await requireManager(backend).moveIngress();

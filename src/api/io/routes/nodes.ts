@@ -44,7 +44,8 @@ export function nodeRoutes(backend: ApiBackend): Route[] {
         (current) => manager.updateNode(id, current, spec),
       );
       const isMarked = isUntrusted({ spec }) && !isUntrusted(before);
-      call.warn([...(isMarked ? [MARKED_LATE] : []), ...manager.warnOfDrain(id)]);
+      if (isMarked) call.warn([MARKED_LATE], 'next_step');
+      call.warn(manager.warnOfDrain(id), 'continues_later');
       return empty();
     }),
   ];

@@ -19,7 +19,7 @@ export function shoalRoutes(backend: ApiBackend): Route[] {
     plainRoute('GET', '/shoal/v1/attachments', () => json(backend.localAttachments())),
     plainRoute('POST', '/shoal/v1/attachments', async (call) => {
       const attachment = await backend.attach(readAttach(await call.body()));
-      call.warn(backend.attachmentWarnings?.(attachment) ?? []);
+      call.warn(backend.attachmentWarnings?.(attachment) ?? [], 'host_setup');
       return json(attachment, 201);
     }),
     plainRoute('DELETE', '/shoal/v1/attachments/:id', async (call) =>

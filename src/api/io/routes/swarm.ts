@@ -52,7 +52,7 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
       await updateSpec(backend, version, requireCluster, (current) =>
         manager.updateCluster(current, spec, rotation),
       );
-      call.warn(weakerDefaultWarnings(before, spec.labels));
+      call.warn(weakerDefaultWarnings(before, spec.labels), 'protection_removed');
       return empty();
     }),
     readingRoute('GET', '/swarm/unlockkey', () => {
@@ -69,9 +69,12 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
       const { availability = 'active' } =
         backend.manager?.nodes().find(({ id }) => id === nodeId)?.spec ?? {};
       if (request.forceNewCluster && availability !== request.availability)
-        call.warn([
-          `this node keeps the availability ${availability}: change it with 'shoal node update --availability active self'`,
-        ]);
+        call.warn(
+          [
+            `this node keeps the availability ${availability}: change it with 'shoal node update --availability active self'`,
+          ],
+          'nothing_to_change',
+        );
       return json(nodeId);
     }),
     replacingRoute('POST', '/swarm/join', async (call) => {

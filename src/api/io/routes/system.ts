@@ -1,3 +1,4 @@
+import { formatDockerWarning } from '../../../model/warnings.ts';
 import type { ApiBackend } from '../../core/backend.ts';
 import { swarmHeaderOf } from '../../wire/cluster-json.ts';
 import { infoJson, versionJson } from '../../wire/system-json.ts';
@@ -23,7 +24,9 @@ export function systemRoutes(backend: ApiBackend, events: EventStreams): Route[]
       json(versionJson(backend.facts(), `node${process.versions.node}`)),
     ),
     plainRoute('GET', '/info', async (call) => {
-      const current = ((await backend.problems?.()) ?? []).map((text) => `WARNING: ${text}`);
+      const current = ((await backend.problems?.()) ?? []).map((text) =>
+        formatDockerWarning(text, 'status_report'),
+      );
       const facts = backend.facts();
       const warnings = [...facts.warnings, ...current];
       return json(infoJson({ ...facts, warnings }, backend.swarm(), call.nowMs, events.count));

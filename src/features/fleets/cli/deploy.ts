@@ -17,6 +17,7 @@ import type { DeployPreparation } from '../../../cli/stack/step.ts';
 import { isSent } from '../../../cli/stack/update.ts';
 import type { Fleet, FleetSite } from '../../../model/fleets/fleet.ts';
 import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
+import { formatDockerWarning } from '../../../model/warnings.ts';
 import { findNewestRelease, planWork } from '../core/work.ts';
 import { listBlindSpots } from './canary.ts';
 import { checkFleetCapacity } from './capacity.ts';
@@ -50,8 +51,10 @@ export async function deployFleet(
 ): Promise<void> {
   const settings = parseFleetFlags(flags);
   const warn = withoutRepeats(all.warn);
-  const warnOnce = withoutRepeats((line) => console.error(`WARNING: ${printable(line)}`));
-  const api = given.with({ warn: (line) => warnOnce(withoutSites(line, name)) });
+  const warnOnce = withoutRepeats((line, kind) =>
+    console.error(printable(formatDockerWarning(line, kind))),
+  );
+  const api = given.with({ warn: (line) => warnOnce(withoutSites(line, name), 'relayed') });
   const resolver = imageResolver(api, { ...all, warn }, all.waiting.signal);
   const options = { ...all, warn, resolver, isDryRun: flags.dryRun === true };
   const read = () => readSwarm(api, name, settings.key, warn);
@@ -66,7 +69,8 @@ export async function deployFleet(
     const plan = async ({ fleet, snapshot }: typeof first) => {
       const planned = await planInstances(api, fleet, instances, snapshot, options);
       const room = await api.client.call('GET', '/shoal/v1/capacity');
-      for (const line of checkFleetCapacity(room, planned, settings.parallel)) warn(line);
+      for (const line of checkFleetCapacity(room, planned, settings.parallel))
+        warn(line, 'less_redundancy');
       return { fleet, snapshot, planned, ...planWork(fleet, planned, canaries, settings.canaryMs) };
     };
     // A build may have taken long.
@@ -128,6 +132,7 @@ function warnOfRenames(
   if (orphans.length === 0 || created.length === 0) return;
   warn(
     `${nameSites(created)} will start with empty volumes, while no node is left at ${nameSites(orphans)}: if you have renamed a site, copy its data with 'shoal volume export' and 'import'`,
+    'data_location',
   );
 }
 
@@ -168,7 +173,10 @@ async function readSwarm(api: SwarmApi, name: string, key: string, warn: DeployO
     .filter(({ Spec }) => Spec.Labels?.[key] === '')
     .map(({ Description }) => Description.Hostname ?? '');
   if (unnamed.length > 0)
-    warn(`the label ${key} of ${listSome(unnamed, NAMED_SITES_MAX)} is empty, so it names no site`);
+    warn(
+      `the label ${key} of ${listSome(unnamed, NAMED_SITES_MAX)} is empty, so it names no site`,
+      'not_there_yet',
+    );
   checkSiteValues(
     key,
     nodes.flatMap((node: NodeJson) => node.Spec.Labels?.[key] || []),
@@ -219,7 +227,7 @@ async function runRollout(
   options: DeployOptions,
 ): Promise<RolloutResult> {
   for (const { stack } of work.filter(({ isCanary }) => isCanary))
-    for (const line of listBlindSpots(stack)) options.warn(line);
+    for (const line of listBlindSpots(stack)) options.warn(line, 'explicit_risk');
   const context = createContext(api, fleet, snapshot, lock, options);
   const effects = createSiteEffects(context, release);
   const result = await rollOut(

@@ -5,7 +5,6 @@ import { type Json, type ServiceSpecJson, withContainer } from '../../../cli/cli
 import { Budget } from '../../../cli/compose/budget.ts';
 import type { Stack, StackService } from '../../../cli/compose/convert.ts';
 import { readEnvValues } from '../../../cli/compose/env-file.ts';
-import type { Warn } from '../../../cli/compose/interpolate.ts';
 import {
   type LoadedCompose,
   type LoadOptions,
@@ -23,6 +22,7 @@ import { isDisposable } from '../../../model/lasting-data.ts';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.ts';
 import { constraintOfSite, formatSite, type Site } from '../../../model/sites.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
+import type { Warn } from '../../../model/warnings.ts';
 import {
   BLOB_KINDS,
   overlayOf,

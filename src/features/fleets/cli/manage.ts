@@ -97,7 +97,10 @@ export async function rollBackFleet(
       // A hold keeps what a site runs, so a release that is still to reach it is withdrawn all the same.
       const isHeld = one.isHeld && !names && (to !== undefined || one.release === before);
       if (differs && isHeld)
-        options.warn(`site ${one.site} is held: name it with --site to roll it back`);
+        options.warn(
+          `site ${one.site} is held: name it with --site to roll it back`,
+          'explicit_risk',
+        );
       else if (differs && one.nodes.length > 0)
         work.push({ ...one, goal: to === undefined ? { before } : { to } });
     }

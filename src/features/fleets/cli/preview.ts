@@ -25,7 +25,7 @@ export async function previewSites(
 ): Promise<void> {
   const previews = [];
   for (const { name, stack, status, deployment } of planned) {
-    for (const warning of deployment.warnings) warn(warning);
+    for (const warning of deployment.warnings) warn(warning, 'relayed');
     const lines = await describeDeployment(api, deployment, steps, nodes);
     // The same changes, without the names of this site's stack and nodes, and the versions of its secrets.
     const own = new Set(status.nodes);

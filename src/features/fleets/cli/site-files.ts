@@ -1,15 +1,17 @@
 /** Finds what a site has of its own: variables, an override file, and the content of secrets and configs. */
+
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { basename, join, relative, resolve } from 'node:path';
 import { groupBy } from '../../../base/collections.ts';
 import { isSlipOf } from '../../../base/nearest-word.ts';
 import type { Overlay } from '../../../cli/compose/absolute-paths.ts';
-import type { Variables, Warn } from '../../../cli/compose/interpolate.ts';
+import type { Variables } from '../../../cli/compose/interpolate.ts';
 import type { ComposeBlob, ComposeFile } from '../../../cli/compose/model.ts';
 import { nameOfFile } from '../../../cli/compose/yaml-file.ts';
 import { specError, usage } from '../../../cli/error.ts';
 import { slugOf } from '../../../model/fleets/names.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
+import type { Warn } from '../../../model/warnings.ts';
 import { listSiteFiles } from './site-directory.ts';
 
 const OVERRIDE = /^(?:docker-)?compose(?:\.override)?\.ya?ml$/i;
@@ -56,7 +58,7 @@ export function findSiteFiles(
     const path = nameOfFile(join(root, name));
     const meant = lacking.find((one) => isSlipOf(slug, one) && digitsOf(slug) === digitsOf(one));
     // Otherwise it is a site that has not opened yet, or has closed.
-    if (meant === undefined) warn(`${path} is ignored: no node has that site`);
+    if (meant === undefined) warn(`${path} is ignored: no node has that site`, 'not_there_yet');
     else
       throw specError(
         path,

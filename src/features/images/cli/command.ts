@@ -22,7 +22,10 @@ function push(name: string, flags: PushFlags): Promise<void> {
       const image = formatBuiltImage(shortImageName(name), saved.configDigest);
       await sender.send(saved, image, name);
       if (counts.size > 1)
-        warn(`the image is for ${saved.platform}: constrain its services by node.platform.arch`);
+        warn(
+          `the image is for ${saved.platform}: constrain its services by node.platform.arch`,
+          'next_step',
+        );
       console.log(image);
     });
   });

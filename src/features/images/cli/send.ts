@@ -14,6 +14,7 @@ import {
   UPLOAD_PATHS,
 } from '../../../model/images.ts';
 import { readOutcome } from '../../../model/operation-outcome.ts';
+import type { Warn } from '../../../model/warnings.ts';
 import { type BlobFile, FILE_CHUNK_BYTES, type SavedImage } from '../io/saved-image.ts';
 
 declare module '../../../cli/client/routes.ts' {
@@ -35,7 +36,7 @@ const PIPE_PROGRESS_MS = 10_000;
 export interface SendOptions {
   readonly signal: AbortSignal;
   readonly print: (line: string) => void;
-  readonly warn: (message: string) => void;
+  readonly warn: Warn;
   /** Progress rewrites one line of this terminal. */
   readonly terminal: { write(text: string): unknown } | undefined;
   /** Only reports what the manager lacks. */
@@ -163,7 +164,7 @@ export class ImageSender {
   async #commit(image: string): Promise<CommittedImage> {
     const path = `${UPLOAD_PATHS.commit}?${new URLSearchParams({ image })}`;
     const committed = await this.#operate<CommittedImage>(path);
-    if (committed.warning !== undefined) this.#options.warn(committed.warning);
+    if (committed.warning !== undefined) this.#options.warn(committed.warning, 'less_redundancy');
     return committed;
   }
 

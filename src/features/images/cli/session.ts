@@ -3,6 +3,8 @@ import type { AgentClient } from '../../../cli/client/agent-client.ts';
 import type { NodeJson } from '../../../cli/client/docker-json.ts';
 import { interruptedBy } from '../../../cli/foreground.ts';
 import { LocalEngine } from '../../../cli/local-engine.ts';
+import { warn } from '../../../cli/warn.ts';
+import type { Warn } from '../../../model/warnings.ts';
 import { ImageSender } from './send.ts';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
@@ -14,7 +16,7 @@ export interface ImageSession {
   readonly nodes: readonly NodeJson[];
   readonly isQuiet: boolean;
   readonly print: (line: string) => void;
-  readonly warn: (message: string) => void;
+  readonly warn: Warn;
 }
 
 /** A signal ends the builder and the upload, and lets `work` remove its temporary files. */
@@ -30,7 +32,6 @@ export async function withImageSession<Result>(
   const { signal } = interrupted;
   const onSignal = (name: NodeJS.Signals) => interrupted.abort(name);
   const print = (line: string) => void (isQuiet || console.error(printable(line)));
-  const warn = (message: string) => console.error(`warning: ${printable(message)}`);
   const terminal = process.stderr.isTTY && !isQuiet ? process.stderr : undefined;
   const nodes = await client.get('/nodes');
   const sender = new ImageSender(client, { signal, print, warn, terminal, isDryRun });

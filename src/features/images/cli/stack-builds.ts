@@ -107,6 +107,7 @@ function warnOfOtherPlatforms(session: ImageSession, service: StackService, plat
   if (others.length > 0)
     session.warn(
       `${service.where}: its image is for ${platform}, so no task runs on ${others.join(' or ')}: use a registry for an image of several platforms`,
+      'less_redundancy',
     );
 }
 

@@ -59,7 +59,10 @@ t.test(
     );
     // The final doctor fails, because no node can run s_bound. Its other failure is the unconfirmed rebuild.
     const output = await sh(`! ${rebuild}`);
-    t.match(output, /warning: a replica of s_bound was not restored.*--backup \w+.*: 2 failures,/s);
+    t.match(
+      output,
+      /: 2 failures,.*incomplete: a replica of s_bound was not restored.*--backup \w+/s,
+    );
     await sh('shoal service rm s_bound');
     const readRows = async () =>
       (await x.sh(inVolumes('cat s_plain/_data/rows of-x/_data/rows'))).trim();
