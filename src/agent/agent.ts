@@ -13,6 +13,7 @@ import { detachFromService } from '../data-process/systemd/placement.ts';
 import { migrateNode } from '../migrate/node.ts';
 import { PreflightError } from '../model/preflight-error.ts';
 import { createProblem, formatProblem } from '../model/problem-texts.ts';
+import { formatDockerWarning } from '../model/warnings.ts';
 import { createBackend } from './api/backend.ts';
 import { EngineNetworks } from './api/container-networks.ts';
 import { createContainerBackend, swarmNodes } from './api/containers.ts';
@@ -178,7 +179,9 @@ async function runLocked(
     ingressDriver: plannedIngressDriver(config),
     warnings: [
       ...tcpWarnings(config),
-      ...limitProblems.map((problem) => `WARNING: ${formatProblem(problem)}`),
+      ...limitProblems.map((problem) =>
+        formatDockerWarning(formatProblem(problem), 'status_report'),
+      ),
     ],
     node,
     classic: tools.classic,

@@ -10,6 +10,7 @@ import type { ShoalCommand } from '../cli/command-tree.ts';
 import { installCompletion, uninstallCompletion } from '../cli/completion/scripts.ts';
 import { toolFailed } from '../cli/error.ts';
 import { addOptions, type FlagValues } from '../cli/flags.ts';
+import { warn } from '../cli/warn.ts';
 import { findInstallMark } from '../model/own-texts.ts';
 import { relinkCommand, removeDefaultConfig, removeEmptyTree } from './install-files.ts';
 
@@ -149,8 +150,9 @@ function withWarning(changeCompletion: () => void): void {
     changeCompletion();
   } catch (error) {
     const cause = errorMessage(error);
-    console.error(
-      `warning: the shells' completion is unchanged: ${cause}: see 'shoal completion --help'`,
+    warn(
+      `the shells' completion is unchanged: ${cause}: see 'shoal completion --help'`,
+      'next_step',
     );
   }
 }

@@ -9,6 +9,7 @@ import { parseDurationFlag, type SocketFlags } from '../cli/flags.ts';
 import { exitCodeOfSignal } from '../cli/foreground.ts';
 import { formatBytes } from '../cli/terminal/units.ts';
 import { counted } from '../health/problems/index.ts';
+import { formatWarning } from '../model/warnings.ts';
 import {
   choosePackage,
   findLibatomicPackage,
@@ -148,7 +149,7 @@ export class Rollout {
   warnOfPackages(assigned: ReadonlyMap<Host, Package>): void {
     const isOwn = this.#named.length === 0;
     const texts = [...assigned.values()].flatMap((one) => warnOfPackage(one, isOwn, Date.now()));
-    for (const text of new Set(texts)) this.progress.event(`warning: ${text}`);
+    for (const text of new Set(texts)) this.progress.event(formatWarning(text, 'host_setup'));
     for (const [{ name, facts }, one] of assigned) {
       const library = findLibatomicPackage(facts, one);
       if (library) this.progress.event(`note: ${name} will get ${library}, which Node needs`);

@@ -13,6 +13,7 @@ import { createAgentClient, parseWaitTimeout, type SocketFlags } from '../../cli
 import { formatTable } from '../../cli/output.ts';
 import { registryAuthOf } from '../../cli/registry-auth.ts';
 import type { WaitOptions } from '../../cli/stack/wait.ts';
+import { warn } from '../../cli/warn.ts';
 import { type Inventory, listServiceNetworks } from './core/inventory.ts';
 import { areTied, selectMoves, tiedTo, waitingOf } from './core/moves.ts';
 import { type ImportStep, planImport, type ServiceMove } from './core/plan.ts';
@@ -98,8 +99,9 @@ export async function runImport(flags: ImportFlags): Promise<void> {
   for (const left of waiting.filter((one) => !moves.includes(one))) {
     const tied = moves.find((move) => areTied(move, left));
     if (tied !== undefined)
-      console.error(
-        `WARNING: ${tied.name} and ${left.name} share a network, and cannot reach each other until both have moved`,
+      warn(
+        `${tied.name} and ${left.name} share a network, and cannot reach each other until both have moved`,
+        'next_step',
       );
   }
   const wait = { timeoutMs, signal: watchInterrupts(), print: console.log };

@@ -202,7 +202,14 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
         return json(
           {
             ID: id,
-            Warnings: warningsJson([...warnings, ...ofData, ...labelPatternWarnings(named)], named),
+            Warnings: warningsJson(
+              collectWarnings({
+                explicit_risk: warnings,
+                data_location: ofData,
+                ambiguous_value: labelPatternWarnings(named),
+              }),
+              named,
+            ),
           },
           201,
         );
@@ -237,22 +244,24 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     await onWritten(call, service.id, applied);
     const isRollback = change.rollback || released.length > 0;
     const { labels } = (isRollback && manager.service(service.id)?.spec) || applied;
-    const all = [
-      ...warnings,
-      ...ofData,
-      ...keptProtectionWarnings(applied.name, applied.labels, labels),
-      ...labelPatternWarnings(applied),
-      ...cutoverWarnings(service.spec, applied),
-      ...importWarnings(service.spec, applied),
-      ...lostProtectionWarnings(applied.name, service.spec.labels, labels),
-      ...lostScheduleWarnings(service.spec, change.rollback ? applied : requested),
-      ...lostPolicyWarnings(applied.name, service.spec.labels, labels, {
-        networks: listNetworks(applied).map(
-          ({ target }) => backend.networks().find(({ id }) => id === target)?.spec.labels ?? {},
-        ),
-        swarm: backend.swarm().cluster?.spec.labels ?? {},
-      }),
-    ];
+    const all = collectWarnings({
+      explicit_risk: warnings,
+      data_location: ofData,
+      protection_kept: keptProtectionWarnings(applied.name, applied.labels, labels),
+      ambiguous_value: labelPatternWarnings(applied),
+      protection_removed: [
+        ...cutoverWarnings(service.spec, applied),
+        ...importWarnings(service.spec, applied),
+        ...lostProtectionWarnings(applied.name, service.spec.labels, labels),
+        ...lostScheduleWarnings(service.spec, change.rollback ? applied : requested),
+        ...lostPolicyWarnings(applied.name, service.spec.labels, labels, {
+          networks: listNetworks(applied).map(
+            ({ target }) => backend.networks().find(({ id }) => id === target)?.spec.labels ?? {},
+          ),
+          swarm: backend.swarm().cluster?.spec.labels ?? {},
+        }),
+      ],
+    });
     return json({ Warnings: warningsJson(all, { ...applied, labels }) });
   }
 
@@ -286,7 +295,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   ];
 }
 
-function warningsJson(ofManager: readonly string[], spec: ServiceSpec): string[] | null {
+function warningsJson(ofManager: readonly Warning[], spec: ServiceSpec): Warning[] | null {
   const warnings = [...ofManager, ...serviceWarnings(spec, Object.keys(networkInterfaces()))];
   return warnings.length === 0 ? null : warnings;
 }
