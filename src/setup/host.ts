@@ -7,7 +7,7 @@ import { formatSshAddress, SOCKET_DEFAULT } from '../cli/client/address.ts';
 import { AgentClient } from '../cli/client/agent-client.ts';
 import { useDialer } from '../cli/client/dialer.ts';
 import type { InfoJson } from '../cli/client/docker-json.ts';
-import { PendingSocket } from '../cli/client/pending-socket.ts';
+import { PendingSocket } from '../base/io/pending-socket.ts';
 import { joinSession, SshConnection, type SshExit, type SshSettings } from '../cli/client/ssh.ts';
 import { awaitGreeting } from '../cli/client/ssh-tunnel.ts';
 import { formatDestination, type SshDestination } from '../cli/client/ssh-words.ts';

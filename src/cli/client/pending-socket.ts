@@ -1,1 +1,0 @@
-export { PendingSocket } from '../../base/io/pending-socket.ts';
