@@ -25,6 +25,8 @@ import {
   selectNetworks,
 } from '../../core/selection.ts';
 import type { SwarmManager } from '../../core/swarm-manager.ts';
+import { compareApiVersions } from '../../core/version.ts';
+import { networkStatusJson } from '../../wire/network-status.ts';
 import { badRequest } from '../../wire/errors.ts';
 import { read } from '../../wire/fields.ts';
 import { networkInspectJson, networkJson, predefinedNetworkJson } from '../../wire/network-json.ts';
@@ -78,7 +80,11 @@ export function networkRoutes(backend: ApiBackend): Route[] {
       nodes: backend.manager?.nodes() ?? [],
       ...servicesOn(backend.manager, network),
     };
-    return json(networkInspectJson(network, usage, flagOf(call.query, 'verbose')));
+    const hasStatus = backend.manager && compareApiVersions(call.version, '1.52') >= 0;
+    return json({
+      ...networkInspectJson(network, usage, flagOf(call.query, 'verbose')),
+      ...(hasStatus && { Status: networkStatusJson(network, usage) }),
+    });
   }
 
   async function prune(call: Call): Promise<Reply> {
