@@ -22,7 +22,8 @@ t.test('a lack of descriptors is told from a bug in all its forms', async (t) =>
     'fs.readFileSync("/dev/null")': 'short',
     'fs.promises.readFile("/dev/null")': 'short',
     'child_process.spawn("true")': 'short',
-    'try { process.memoryUsage() } catch (cause) { throw new Error("wrapped", { cause }) }': 'short',
+    'try { process.memoryUsage() } catch (cause) { throw new Error("wrapped", { cause }) }':
+      'short',
     'undefined.field': 'bug',
     'Promise.reject("EMFILE")': 'bug',
   }))

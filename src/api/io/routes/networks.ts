@@ -26,11 +26,11 @@ import {
 } from '../../core/selection.ts';
 import type { SwarmManager } from '../../core/swarm-manager.ts';
 import { compareApiVersions } from '../../core/version.ts';
-import { networkStatusJson } from '../../wire/network-status.ts';
 import { badRequest } from '../../wire/errors.ts';
 import { read } from '../../wire/fields.ts';
 import { networkInspectJson, networkJson, predefinedNetworkJson } from '../../wire/network-json.ts';
 import { readNetworkSpec } from '../../wire/network-requests.ts';
+import { networkStatusJson } from '../../wire/network-status.ts';
 import { encryptionBody, routeChangesBody } from '../../wire/shoal-requests.ts';
 import {
   type Call,
