@@ -1,4 +1,5 @@
-function parseHttpDate(header: string | undefined): number | undefined {
+/** Reads the date format of RFC 9110 §5.6.7. `Date.parse` alone accepts almost any text. */
+export function parseHttpDate(header: string | undefined): number | undefined {
   const isDate = /^\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT$/.test(header ?? '');
   return (isDate && Date.parse(header ?? '')) || undefined;
 }

@@ -325,6 +325,19 @@ export const CHANGES = {
     remedy:
       'Read the files beside a dump from the snapshot `part=files`. Existing backups restore as before.',
   },
+  registry_unknown: {
+    release: '0.10.0',
+    ifYou:
+      'deploy while a registry is unreachable or failing, or without the login for a private image',
+    remedy:
+      'Pass `--resolve-image changed` to keep the pinned digests, and `--build` to build a service that also has an `image`. Otherwise `shoal stack deploy` now [stops](docs/reference/images.md#which-images-are-pinned). A task whose pinned image is missing waits for the registry, instead of being rejected.',
+  },
+  service_create_pins: {
+    release: '0.10.0',
+    ifYou:
+      'rely on the tasks of `shoal service create` or `update --image` following a tag that moves',
+    remedy: "Pass `--no-resolve-image`. These commands now pin the tag's digest, as Docker's do.",
+  },
   private_interfaces: {
     release: '0.10.0',
     ifYou:

@@ -1,6 +1,7 @@
 import type { IncomingMessage } from 'node:http';
 import { errorCode } from '../../../base/error.ts';
 import { RequestTimeout, sendRequest } from '../../../base/io/http-request.ts';
+import { readRetryAfterMs } from '../../../base/io/retry-after.ts';
 import {
   describeProxyStatus,
   findProxy,
@@ -35,10 +36,9 @@ function describeResponse(
   if (forwarder && status === 407) return { error: describeProxyStatus(forwarder, status).message };
   const who = forwarder ? `the receiver or the proxy in ${forwarder.variable}` : 'the receiver';
   const hint = status >= 300 && status < 400 ? ', and redirects are not followed' : '';
-  const retryAfter = headers['retry-after'] ?? '';
   return {
     error: `${who} responded with status ${status}${hint}`,
-    retryAfterMs: 1000 * Number(retryAfter) || Date.parse(retryAfter) - Date.now() || 0,
+    retryAfterMs: readRetryAfterMs(headers, Date.now()) ?? 0,
   };
 }
 

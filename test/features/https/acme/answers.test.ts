@@ -15,7 +15,7 @@ import { readAcmeSettings } from '../../../../src/features/https/acme/core/setti
 import {
   AcmeClient,
   AcmeError,
-  parseRetryAfter,
+  readIssuerDelayMs,
 } from '../../../../src/features/https/acme/io/client.ts';
 import {
   generateKey,
@@ -115,7 +115,7 @@ t.test('Retry-After has seconds or a date, and a limit', async (t) => {
     '-1': undefined,
     'soon 2030': undefined,
   }))
-    t.equal(parseRetryAfter(header, nowMs), delayMs, header.slice(0, 40));
+    t.equal(readIssuerDelayMs({ 'retry-after': header }, nowMs), delayMs, header.slice(0, 40));
 });
 
 t.test(

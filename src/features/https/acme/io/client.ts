@@ -10,6 +10,7 @@ import {
   sendRequest,
   type TextResponse,
 } from '../../../../base/io/http-request.ts';
+import { parseHttpDate, readRetryAfterMs } from '../../../../base/io/retry-after.ts';
 import { parseJson } from '../../../../base/json.ts';
 import { findProxy } from '../../../../base/proxy-variables.ts';
 import type {
@@ -61,8 +62,7 @@ type Polled<Value> = Value & { retryAfterMs?: number | undefined };
 /** The simulator has another implementation of the methods that the leader uses. */
 export type Issuer = Omit<AcmeClient, 'revoke'>;
 
-const retryAfterOf = ({ headers }: TextResponse) =>
-  parseRetryAfter(headers['retry-after'], parseHttpDate(headers.date) ?? Date.now());
+const retryAfterOf = ({ headers }: TextResponse) => readIssuerDelayMs(headers, Date.now());
 
 function refusalOf(reply: TextResponse): AcmeError {
   const { status, text } = reply;
@@ -272,16 +272,10 @@ export class AcmeClient {
 /** The longest limits of Let's Encrypt last a week. */
 const RETRY_AFTER_MS_MAX = 8 * 86_400_000;
 
-/** Reads the date format of RFC 9110 §5.6.7. `Date.parse` alone accepts almost any text. */
-function parseHttpDate(header: string | undefined): number | undefined {
-  const isDate = /^\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT$/.test(header ?? '');
-  return (isDate && Date.parse(header ?? '')) || undefined;
-}
-
-/** Returns the delay that `Retry-After` asks for (RFC 9110 §10.2.3). `nowMs` is the issuer's time. */
-export function parseRetryAfter(header: string | undefined, nowMs: number): number | undefined {
-  const delayMs = /^\d+$/.test(header ?? '')
-    ? Number(header) * 1_000
-    : (parseHttpDate(header) ?? Number.NaN) - nowMs;
-  return delayMs > 0 ? Math.min(delayMs, RETRY_AFTER_MS_MAX) : undefined;
+export function readIssuerDelayMs(
+  headers: TextResponse['headers'],
+  nowMs: number,
+): number | undefined {
+  const delayMs = readRetryAfterMs(headers, nowMs);
+  return delayMs && Math.min(delayMs, RETRY_AFTER_MS_MAX);
 }
