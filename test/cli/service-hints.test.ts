@@ -31,6 +31,8 @@ t.test('the user learns that no task listens', async (t) => {
     const services = overview.services.map((one) => ({ ...one, id: 's', isDeaf }));
     if (path.includes('/overview')) return { status: 200, body: { ...overview, services } };
     if (path.includes('/tasks')) return { status: 200, body: [task] };
+    if (path.includes('/distribution/'))
+      return { status: 200, body: { Descriptor: { digest: 'sha256:1' } } };
     return { status: 200, body: { ID: 's', Spec, Endpoint } };
   });
   const env = { SHOAL_SOCKET: agent.socket };

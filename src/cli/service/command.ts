@@ -27,7 +27,9 @@ import { addTaskListFlags, printServices, printTasks, taskFilters } from '../for
 import { formatValue } from '../output.ts';
 import { withBlobIds } from '../stack/blobs.ts';
 import { confirmPorts } from '../stack/closed-ports.ts';
+import { imageResolver } from '../stack/images.ts';
 import { waitConverged, waitingFor } from '../stack/wait.ts';
+import { warn } from '../warn.ts';
 import { addExecCommand } from './exec.ts';
 import {
   CREATE_FLAGS,
@@ -67,6 +69,27 @@ async function authOf(spec: Json, { withRegistryAuth }: CommonFlags) {
   return registryAuthOf(String(containerOf(spec)['Image']), process.env);
 }
 
+/** Pins the spec's image to its registry's digest, unless the flags forbid that. */
+async function withPinnedImage(
+  api: SwarmApi,
+  spec: Json,
+  auth: string | undefined,
+  { resolveImage }: Pick<ServiceFlags, 'resolveImage'>,
+  service?: ServiceJson,
+): Promise<Json> {
+  if (resolveImage === false) return spec;
+  const options = {
+    resolveImage: undefined,
+    optOutFlag: '--no-resolve-image',
+    authOf: () => auth,
+    warn: (text: string) => warn(text, 'unpinned_image'),
+  };
+  // Unlike a deployment, `--image` also pins the bare tag that a service already has.
+  const isPinned = service?.Spec.TaskTemplate.ContainerSpec.Image.includes('@');
+  const resolve = imageResolver(api, options, new AbortController().signal);
+  return (await resolve({ spec, present: isPinned ? service : undefined })).spec;
+}
+
 async function converge(
   api: SwarmApi,
   id: string,
@@ -91,7 +114,8 @@ async function create(
 ): Promise<void> {
   const api = new SwarmApi(createAgentClient(flags));
   const spec = await withIds(api, serviceSpec(image, args, flags));
-  const id = await api.createService(spec, await authOf(spec, flags));
+  const auth = await authOf(spec, flags);
+  const id = await api.createService(await withPinnedImage(api, spec, auth, flags), auth);
   console.log(id);
   await converge(api, id, flags);
 }
@@ -126,9 +150,11 @@ async function update(name: string, flags: UpdateFlags & CommonFlags): Promise<v
     const isUnchanged = !isForced && isSame(updatedSpec(before, {}, undefined), after);
     rollback =
       isUnchanged && flags.continueAnyway === true && (await continueRollback(api, service));
-    if (!rollback && (isForced || !isSame(before, after)))
-      await api.updateService(service, await withIds(api, after), await authOf(after, flags));
-    else if (!flags.continueAnyway)
+    if (!rollback && (isForced || !isSame(before, after))) {
+      const auth = await authOf(after, flags);
+      const spec = flags.image ? await withPinnedImage(api, after, auth, flags, service) : after;
+      await api.updateService(service, await withIds(api, spec), auth);
+    } else if (!flags.continueAnyway)
       throw usage("nothing to update: see 'shoal service update --help'");
   }
   if (flags.continueAnyway) await api.continueUpdate(service.ID);
