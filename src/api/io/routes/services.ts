@@ -25,6 +25,7 @@ import {
   describeBehind,
   isRolledBackAlone,
 } from '../../../model/updates/behind.ts';
+import { collectWarnings, type Warning } from '../../../model/warnings.ts';
 import { type ApiBackend, requireManager } from '../../core/backend.ts';
 import { withStoredForm } from '../../core/equal-spec.ts';
 import { parseFilters } from '../../core/filters.ts';
