@@ -260,6 +260,15 @@ t.test("a socket's role", { skip: skipUnless('lab', 'curl'), timeout: 900_000 },
     await update('--label-rm', 'shoal.docker-socket');
     await untilStatus('shop_a', '200', secret);
 
+    // The task with full access outlives the failed update, so the rollback must replace it.
+    await update(
+      ...['--label-add', 'shoal.docker-socket=viewer', '--args', 'false'],
+      ...['--update-order', 'start-first', '--update-failure-action', 'rollback'],
+    );
+    await untilStatus('shop_a', '403', secret);
+    await update('--label-rm', 'shoal.docker-socket');
+    await untilStatus('shop_a', '200', secret);
+
     await update('--label-add', 'shoal.docker-socket=deployer');
     const pid = await untilStatus('shop_a', '403', secret);
     await create('shop_b', 'node1', ...stack);
