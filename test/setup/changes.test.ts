@@ -111,6 +111,10 @@ const CASES: { readonly [Name in ChangeName]?: readonly [ServiceSpec[], ServiceS
     [withProtocol('udp', OFFICE)],
     [withProtocol('udp', {}), withProtocol('tcp', OFFICE)],
   ],
+  labels_are_refused: [
+    [specOf({ 'shoal.alow-from': '::1' }), specOf({}, {}, { Labels: { 'shoal.accept': 'a' } })],
+    [specOf({ 'shoal.accept': 'a' })],
+  ],
   label_patterns: [
     [withConstraint('node.labels.site==*'), withConstraint('node.labels.site!=/^$/')],
     [withConstraint('node.labels.site==/./'), withConstraint('node.id==*')],

@@ -10,6 +10,7 @@ import { isHostImage, needsDefaultUser } from '../../model/host-image.ts';
 import { readLabel } from '../../model/labels.ts';
 import { holdsData, isDisposable } from '../../model/lasting-data.ts';
 import { RESTART_DELAY_MS } from '../../model/restart-delay.ts';
+import { listServiceMistakes } from '../../model/service-mistakes.ts';
 import type { ServiceSpec } from '../../model/service-model.ts';
 import { listOwnMounts } from '../../model/single-writers.ts';
 import { withSocketRole } from '../../model/task-socket.ts';
@@ -256,6 +257,28 @@ export const CHANGES = {
     release: '0.10.0',
     ifYou: 'alert on the problem `volume_unpinned`, or on `backup_missing` for unsaved mounts',
     remedy: 'Use `volume_left`, `volume_unnamed` and `backup_failed`.',
+  },
+  labels_are_refused: {
+    release: '0.10.0',
+    ifYou:
+      "have a `shoal.*` label without effect, also in an agent's configuration, or one of your own with that prefix",
+    remedy:
+      'Correct or rename it, in a configuration **before the upgrade**. It is now [refused](docs/reference/labels.md#invalid-labels), except on an object that has it already.',
+    find: services((spec) => listServiceMistakes(spec).length > 0),
+    isPartial: true,
+  },
+  options_are_refused: {
+    release: '0.10.0',
+    ifYou:
+      'use an unknown network option or mount flag, give a key two values in flags, or have a file that adds a policy, `internal` or `encrypted` to an existing network',
+    remedy:
+      'Correct or remove it, or give the network a new name. Each is now an error, instead of being ignored.',
+  },
+  rollback_keeps_protection: {
+    release: '0.10.0',
+    ifYou: "undo a policy, an allowlist, a limit or a socket's role with a rollback",
+    remedy:
+      'Use `--label-rm` or `--label-add`, or deploy the earlier file. A rollback now [keeps the stricter label](docs/reference/updates.md#rollbacks).',
   },
   minimum_versions: {
     release: '0.10.0',

@@ -27,10 +27,12 @@ function listWarnings(text: string): string[] {
   const warn = (message: string) => warnings.push(message);
   const env = { DB_PASSWORD: 'given' };
   const loaded = loadCompose({ paths: [path], env, warn, stack: 'shop' });
-  for (const { spec } of toStack(loaded, 'shop', warn).services)
-    // An excerpt need not show the port or the name to which its labels apply.
-    for (const { kind, describe } of listServiceMistakes(readServiceSpec(spec)))
-      if (kind !== 'idle' || !text.startsWith(SERVICE)) warnings.push(describe());
+  const mistakes = toStack(loaded, 'shop', warn).services.flatMap(({ spec }) =>
+    listServiceMistakes(readServiceSpec(spec)),
+  );
+  // An excerpt need not show the port or the name to which its labels apply.
+  for (const { kind, describe } of mistakes)
+    if (kind !== 'idle' || !text.startsWith(SERVICE)) warnings.push(describe());
   return warnings;
 }
 
