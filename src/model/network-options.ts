@@ -17,8 +17,8 @@ const OPTIONS = [OPTION_ENCRYPTED, OPTION_MTU, OPTION_VNI_LIST, MULTICAST_OPTION
 const EXAMINED_MAX = 16;
 
 /** Compose files that also run on a bridge have these options, which Docker's overlays ignore too. */
-const DOCKER_PREFIX = 'com.docker.network.';
-const BRIDGE_PREFIX = `${DOCKER_PREFIX}bridge.`;
+const OPTION_PREFIX = 'com.docker.network.';
+const BRIDGE_PREFIX = `${OPTION_PREFIX}bridge.`;
 
 /** The options of a bridge that restrict it, each with the values that do not, and with what restricts an overlay. */
 const BRIDGE_RESTRICTIONS = new Map<string, readonly [RegExp, string]>([
@@ -54,7 +54,7 @@ export function findMisspelledEncryption(network: NetworkObject): string | undef
 function isHarmless(key: string, value: string): boolean {
   const [unrestricted] = BRIDGE_RESTRICTIONS.get(key) ?? [];
   if (unrestricted !== undefined) return unrestricted.test(value);
-  return key.startsWith(DOCKER_PREFIX) && !/intern/i.test(key) && !findMeantOption(key);
+  return key.startsWith(OPTION_PREFIX) && !/intern/i.test(key) && !findMeantOption(key);
 }
 
 function describeOption(key: string): string {
