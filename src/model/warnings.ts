@@ -66,7 +66,8 @@ export const WARNINGS = {
     reason: 'It is stored, and the managers complete it. A command that waits reports the outcome.',
   },
   node_pending: {
-    about: 'A node is down, or runs an older release, and gets the change when it returns.',
+    about:
+      "A node is down or runs an older release, and gets the change when it returns; or an offline site's log is missing.",
     reason: 'Offline is a normal state. `shoal status` keeps reporting it.',
   },
   less_redundancy: {

@@ -12,6 +12,7 @@ import {
   type TaskObject,
   taskName,
 } from '../../model/service-model.ts';
+import { formatWarning } from '../../model/warnings.ts';
 import type { LogRange, LogRecord } from '../../runtime/index.ts';
 import { taskWaitMs } from '../peers/local-logs.ts';
 import { type LogBlock, LogMerge, type NodeLogItem } from '../peers/log-merge.ts';
@@ -248,7 +249,9 @@ const missingOf = ({ task, missing }: Reading): MissingLog[] =>
 const warning = (task: TaskObject, reason: string): LogRecord => ({
   stream: 'stderr',
   atNs: BigInt(Date.now()) * 1_000_000n,
-  data: Buffer.from(`warning: incomplete log of ${taskName(task)}: ${reason}\n`),
+  data: Buffer.from(
+    formatWarning(`incomplete log of ${taskName(task)}: ${reason}\n`, 'node_pending'),
+  ),
 });
 
 const newReading = (task: TaskObject, hasTail: boolean): Reading => ({

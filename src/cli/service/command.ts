@@ -143,7 +143,7 @@ async function update(name: string, flags: UpdateFlags & CommonFlags): Promise<v
     const networkRm = await networkTargets(api, before, flags.networkRm ?? []);
     const after = updatedSpec(before, { ...flags, networkRm }, args);
     for (const warning of removalWarnings(before, { ...flags, networkRm }))
-      console.error(`warning: ${warning}`);
+      warn(warning, 'nothing_to_change');
     const isRetry = readBehind(service).some(isRolledBackAlone);
     const isForced = flags.withRegistryAuth || isRetry;
     // `updatedSpec` adds the empty lists that the API omits, so its result is compared with another of its own.

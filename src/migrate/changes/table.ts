@@ -64,6 +64,12 @@ export const CHANGES = {
       'Expect their tasks to [restart once](docs/compatibility.md#upgrade-from-08-or-older), in place. Let their jobs end first, which would fail. Until its upgrade, such a node counts as offline, and none can join. To avoid the restart, upgrade to 0.9 first.',
     find: nodes(({ version }) => isOutdatedVersion(version)),
   },
+  incomplete_logs: {
+    release: '0.10.0',
+    ifYou: 'run `service logs` or `stack logs` from a script while a node is down',
+    remedy:
+      'Accept the exit code 1, or remove the node. Both CLIs now print the rest and then [fail](docs/reference/exec.md#logs).',
+  },
   no_downgrade: {
     release: '0.10.0',
     ifYou: 'downgrade nodes, or run managers of different releases for long',
@@ -341,6 +347,27 @@ export const CHANGES = {
       'have `null`, `""` or `true` for a number in the configuration file, or an `engine-socket` that is not a path',
     remedy:
       'Correct the value, or delete the key. The agent refuses it, and `shoal node upgrade` stops before it changes that node.',
+  },
+  partial_results: {
+    release: '0.10.0',
+    ifYou:
+      'run `shoal volume ls`, `flows`, `policy suggest`, `fault ls`, `top` or `report` from a script while a node is down or silent',
+    remedy:
+      'Add `|| true` if a [partial result](docs/reference/cli.md#exit-codes) is enough: the output is the same, but the exit code is 1. It is also 1 when a restore could not set an owner or attribute, and when `port-forward` is interrupted with connections open.',
+  },
+  unserved_ports: {
+    release: '0.10.0',
+    ifYou:
+      'deploy a service while another program or host still has its published port or floating address',
+    remedy:
+      'Add `--detach`, or free it first. A command that waits now fails if no node serves the port.',
+  },
+  port_addresses: {
+    release: '0.10.0',
+    ifYou:
+      'pass an address to `shoal service create --publish`, or override `127.0.0.1:8080:80` with `8080:80`',
+    remedy:
+      'Use `--label shoal.bind=ADDRESS`, or `ports: !override`. Both used to publish the port on all addresses, and are now refused.',
   },
   dump_layout: {
     release: '0.10.0',
