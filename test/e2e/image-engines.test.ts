@@ -48,7 +48,11 @@ const needsTool = (name: string) => (toolFolder(name) ? undefined : `needs ${nam
 const published = new Map<string, readonly [type: string, content: Buffer | string]>();
 const serveRegistry: RequestListener = ({ url = '' }, response) => {
   const [type, content] = published.get(url.split(/[/?]/)[4] ?? '') ?? [];
-  if (content === undefined) return void response.writeHead(url === '/v2/' ? 200 : 404).end();
+  if (url === '/v2/') return void response.end();
+  if (content === undefined)
+    return void response
+      .writeHead(404, { 'content-type': 'application/json' })
+      .end('{"errors":[{"code":"MANIFEST_UNKNOWN","message":"manifest unknown"}]}');
   response.writeHead(200, { 'content-type': type, 'content-length': Buffer.byteLength(content) });
   response.end(content);
 };
@@ -155,7 +159,7 @@ t.test("current Docker with containerd's store", { skip, timeout: 180_000 }, asy
     const tag = '127.0.0.1:5000/app:index';
     const registries = new Registries(() => engine, {});
     t.equal(await pinImage(registries, tag), `${tag}@${index}`);
-    await t.rejects(pinImage(registries, `${tag}2`), { message: /manifest|not found/ });
+    t.match(await registries.lookUp(`${tag}2`, undefined), { failure: 'absent' });
   });
 });
 
