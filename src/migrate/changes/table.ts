@@ -165,6 +165,22 @@ export const CHANGES = {
       'Add the label `shoal.docker-socket=agent` to its file. Existing services get that label, without a restart. New ones, and files deployed without it, [are viewers](docs/access.md#give-a-task-dockers-socket).',
     find: services(({ labels, task }) => withSocketRole(labels, task.container) !== labels),
   },
+  hosts_need_nftables: {
+    release: '0.10.0',
+    ifYou: 'have nodes without nftables',
+    remedy:
+      'Install it **before an upgrade by hand**; `shoal node upgrade`, `shoal install` and the .deb do that for you. A node without it starts no tasks, and iptables no longer replaces it. `shoal lab up --internet` needs it too.',
+  },
+  cutover_keeps_ports_closed: {
+    release: '0.10.0',
+    ifYou: 'run `shoal import --cutover` on hosts that close ports in `DOCKER-USER`',
+    remedy: 'Add the printed rules, or pass `--ignore-docker-user`. The cutover is now refused.',
+  },
+  job_total_follows_concurrency: {
+    release: '0.10.0',
+    ifYou: 'create a job with `shoal service create --max-concurrent`, and without `--replicas`',
+    remedy: 'Add `--replicas 1` to run one task. It now runs that many, as with the docker CLI.',
+  },
   certificate_needs_role: {
     release: '0.10.0',
     ifYou: 'run `shoal certificate` without `--role`',
