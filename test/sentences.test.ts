@@ -13,12 +13,14 @@ const READERS = [
   'model/own-texts.ts',
   'cli/client/docker-refusal.ts',
   'migrate/update-verdicts.ts',
+  'previous/task-logs.ts',
 ];
 
 /** These files match the words of another program, which Shoal happens to write too. */
 const FOREIGN: Readonly<Record<string, readonly string[]>> = {
   'cli/client/ssh-words.ts': ['key in'],
   'cli/local-engine.ts': ['no such image'],
+  'cli/service/logs.ts': ['Error grabbing logs'],
   'features/backup/core/read-errors.ts': ['no such file or directory'],
   'features/backup/core/restic-script.ts': [
     'does not exist',
@@ -36,9 +38,8 @@ const FOREIGN: Readonly<Record<string, readonly string[]>> = {
   ],
   'features/backup/restic/extract.ts': ['no space left'],
   'runtime/engine/io/engine-client.ts': ['client version', 'is too'],
-  'runtime/engine/io/engine-images.ts': ['Not Found'],
   'runtime/engine/io/engine-runtime.ts': ['no such image'],
-  'runtime/engine/wire/pull-failure.ts': ['no space left', 'too many requests'],
+  'runtime/engine/io/pull-verdict.ts': ['no space left'],
   'features/classic/io/placer.ts': ['no such image'],
   'gameday/core/command-outcome.ts': ['not found', 'syntax error'],
   'migrate/host.ts': ['policy drop'],

@@ -39,9 +39,10 @@ t.test('the user learns that no task listens', async (t) => {
   const words = 'service create --name web -p 80:8080';
   const create = (...flags: string[]) => shoal([...words.split(' '), ...flags, 'nginx'], env);
   t.match(await create('--quiet'), { code: 0, stderr: /^$/ });
-  t.notOk(
-    agent.calls.some(({ path }) => path.includes('/overview')),
-    '--quiet asks no nodes',
+  t.equal(
+    agent.calls.filter(({ path }) => path.includes('/overview')).length,
+    1,
+    '--quiet asks the nodes only whether the port is open',
   );
   t.match(await create(), {
     code: 0,

@@ -11,9 +11,10 @@ import { pipeline } from 'node:stream/promises';
 import { errorCode } from '../../base/error.ts';
 import { readBounded } from '../../base/io/read-bounded.ts';
 import { parseJson } from '../../base/json.ts';
+import { printable } from '../../base/printable.ts';
+import { formatWarning } from '../../model/warnings.ts';
 import { isOutdatedVersion } from '../../previous/oldest-served.ts';
 import { CliError } from '../error.ts';
-import { warn } from '../warn.ts';
 import { explainRefusal, type LookUp, nameObjects } from './advice.ts';
 import { type AgentDialer, dialerOf, isAgent } from './dialer.ts';
 import type { ApiResources, Json } from './docker-json.ts';
@@ -297,7 +298,7 @@ export class AgentClient {
       const staleMs = Number(response.headers['shoal-stale']);
       if (staleMs >= 0) this.#staleMs = staleMs;
       for (const warning of response.headersDistinct['shoal-warning'] ?? [])
-        warn(decodeURI(warning), 'relayed');
+        console.error(printable(formatWarning(decodeURI(warning), 'relayed')));
       return this.#read(response);
     });
   }
