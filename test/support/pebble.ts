@@ -1,10 +1,10 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { packageRoot } from '../../src/base/io/package-root.ts';
 import type { Netns } from '../e2e/support/netns.ts';
 import { must, type Running, start, type Teardown } from '../e2e/support/process.ts';
 import { makeTempDir } from './cleanup/index.ts';
-import { TOOLS_CACHE } from './tools.ts';
 import { until } from './until.ts';
 
 export interface PebbleOptions {
@@ -28,6 +28,8 @@ export interface PebbleOptions {
   readonly profiles?: Readonly<Record<string, number>>;
 }
 
+// The chaos runs load this file from `dist`, which has no copy of the scripts.
+const { TOOLS_CACHE } = await import(join(packageRoot(), 'scripts/tool-paths.mjs'));
 /** The directory of a release that has renewal information and profiles. */
 export const CURRENT_PEBBLE = join(TOOLS_CACHE, 'pebble-current/bin');
 
