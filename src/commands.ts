@@ -30,7 +30,11 @@ const COMMON_MODULES: CommandModules = {
     const classic = await import('./features/classic/cli.ts');
     return (program) => addSwarmCommands(program, classic);
   },
-  service: async () => (await import('./cli/service/command.ts')).addServiceCommands,
+  service: async () => {
+    const { addServiceCommands } = await import('./cli/service/command.ts');
+    const { waitForNames } = await import('./features/https/cli/wait-for-names.ts');
+    return (program) => addServiceCommands(program, waitForNames);
+  },
   'secret config': async () => (await import('./cli/blobs.ts')).addBlobCommands,
   // Every command from a laptop starts this one on the node.
   'dial-stdio': async () => (await import('./cli/remote/dial-stdio.ts')).addDialStdioCommand,

@@ -81,6 +81,19 @@ export function optionRefusal(options: Labels, stored: Labels = {}): string | un
   );
 }
 
+/** Returns why the options of another driver cannot simply be dropped: one of them would protect the network. */
+export function droppedOptionRefusal(options: Labels): string | undefined {
+  const key = Object.keys(options).find((one) =>
+    BRIDGE_RESTRICTIONS.has(one)
+      ? !isHarmless(one, options[one] ?? '')
+      : findMeantOption(one) === OPTION_ENCRYPTED,
+  );
+  if (key === undefined) return undefined;
+  return BRIDGE_RESTRICTIONS.has(key)
+    ? describeOption(key)
+    : `option ${quote(key)} needs 'driver: overlay'`;
+}
+
 /** Names the options of Docker's other drivers, which `optionRefusal` lets pass. */
 export function optionWarnings({ spec }: NetworkObject): string[] {
   const ignored = listUnknown(spec.driverOptions).map(quote);

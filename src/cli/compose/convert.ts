@@ -1,4 +1,5 @@
 import { toComponent } from '../../model/images.ts';
+import { droppedOptionRefusal } from '../../model/network-options.ts';
 import type { Json } from '../client/docker-json.ts';
 import { specError } from '../error.ts';
 import { Budget } from './budget.ts';
@@ -159,6 +160,10 @@ function asOverlay(
 ): ComposeNetwork {
   if (!network?.driver || network.driver === 'overlay' || network.external) return network;
   const { driver, driver_opts: options, ipam, ...rest } = network;
+  const refusal = droppedOptionRefusal(
+    Object.fromEntries(Object.entries(options ?? {}).map(([key, value]) => [key, value ?? ''])),
+  );
+  if (refusal !== undefined) throw specError(`${where}.driver_opts`, refusal);
   // The subnet of a macvlan is that of a real network, which an overlay with the same addresses would hide from its tasks.
   const keepsAddresses = driver === 'bridge';
   const dropped = [options && 'driver_opts', !keepsAddresses && ipam && 'ipam'].filter(Boolean);

@@ -28,7 +28,8 @@ import { formatValue } from '../output.ts';
 import { withBlobIds } from '../stack/blobs.ts';
 import { confirmPorts } from '../stack/closed-ports.ts';
 import { imageResolver } from '../stack/images.ts';
-import { waitConverged, waitingFor } from '../stack/wait.ts';
+import { scaleOf } from '../stack/progress.ts';
+import { type WaitOptions, waitConverged, waitingFor } from '../stack/wait.ts';
 import { warn } from '../warn.ts';
 import { addExecCommand } from './exec.ts';
 import {
@@ -107,10 +108,19 @@ async function converge(
   if (hint) console.error(hint);
 }
 
+/** Waits until the host names of these services are served. */
+export type WaitForNames = (
+  api: SwarmApi,
+  services: ReadonlySet<string>,
+  subject: 'service',
+  options: WaitOptions,
+) => Promise<void>;
+
 async function create(
   image: string,
   args: readonly string[],
   flags: ServiceFlags & CommonFlags,
+  waitForNames: WaitForNames,
 ): Promise<void> {
   const api = new SwarmApi(createAgentClient(flags));
   const spec = await withIds(api, serviceSpec(image, args, flags));
@@ -118,6 +128,16 @@ async function create(
   const id = await api.createService(await withPinnedImage(api, spec, auth, flags), auth);
   console.log(id);
   await converge(api, id, flags);
+  const { Labels = {} } = spec as Pick<ServiceJson['Spec'], 'Labels'>;
+  if (flags.detach || !('shoal.http.host' in Labels)) return;
+  const service = await api.service(id);
+  if (scaleOf(service) !== 0)
+    await waitForNames(
+      api,
+      new Set([service.Spec.Name]),
+      'service',
+      waitingFor(CONVERGE_SECONDS * 1000, flags.quiet),
+    );
 }
 
 /**
@@ -247,7 +267,7 @@ const WAITING_FLAGS = [
   ['-q, --quiet', 'suppress progress output'],
 ] as const;
 
-export function addServiceCommands(program: ShoalCommand): void {
+export function addServiceCommands(program: ShoalCommand, waitForNames: WaitForNames): void {
   const service = program.command('service').description('Manage services');
   addOptions(service.command('create').acceptsDash('text-input', '--env-file'), [
     ...CREATE_FLAGS,
@@ -261,7 +281,9 @@ export function addServiceCommands(program: ShoalCommand): void {
       'shoal service create --name web --replicas 3 -p 8080:80 --network mesh nginx:1.27',
       'shoal service create --name hi -p 8081:8080 host shoal hello',
     )
-    .agentAction(create);
+    .agentAction((image: string, args: readonly string[], flags: ServiceFlags & CommonFlags) =>
+      create(image, args, flags, waitForNames),
+    );
 
   const change = addOptions(service.command('update'), UPDATE_FLAGS)
     .argument('<service>')

@@ -66,6 +66,8 @@ const MOUNT_FIELDS = [
   'volume-nocopy',
   'volume-driver',
   'volume-opt',
+  'volume-subpath',
+  'consistency',
   'tmpfs-size',
   'tmpfs-mode',
 ] as const;
@@ -95,6 +97,7 @@ export function mountOf(value: string): Json {
   );
   const volume = fieldsIfAny({
     NoCopy: isOn('volume-nocopy'),
+    Subpath: fields['volume-subpath'],
     DriverConfig: fieldsIfAny({
       Name: driver,
       Options: options.length > 0 ? mappingOf(options) : undefined,
@@ -105,6 +108,7 @@ export function mountOf(value: string): Json {
     Source: source,
     Target: target,
     ReadOnly: isOn('readonly'),
+    Consistency: fields.consistency?.toLowerCase(),
     BindOptions: fieldsIfAny({ Propagation: propagation }),
     VolumeOptions: volume ?? (fields['volume-nocopy'] === undefined ? undefined : {}),
     TmpfsOptions: tmpfs,

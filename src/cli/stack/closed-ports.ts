@@ -1,10 +1,11 @@
 /** Confirms that the published ports of services are open. Usually another program or host is in the way if not. */
 
+import { listSome } from '../../base/list-some.ts';
 import { printable } from '../../base/printable.ts';
 import { portKeyOf } from '../../model/floating-addresses.ts';
 import { readLabel } from '../../model/labels.ts';
 import { namePort } from '../../model/sites.ts';
-import { formatWarning } from '../../model/warnings.ts';
+import { formatWarning, type Warn } from '../../model/warnings.ts';
 import type { ServiceJson } from '../client/docker-json.ts';
 import type { SwarmApi } from '../client/swarm-api.ts';
 import { assertComplete, CliError } from '../error.ts';
@@ -14,11 +15,15 @@ type Overview = Awaited<ReturnType<SwarmApi['overview']>>;
 
 /** Time for the nodes to open a port that was just released, and to elect the holder of a floating address. */
 const SETTLE_MS = 10_000;
+/** Some images initialize their data with a temporary server on the loopback address. */
+const LOOPBACK_MS = 60_000;
+const NAMES_MAX = 5;
 
 /**
  * Warns of a port that only some nodes have opened.
  *
- * @throws CliError CLI_PARTIAL if no node serves a port, or if the managers cannot say.
+ * @throws CliError CLI_PARTIAL if no node serves a port, if one is known to serve it without its access rules, or if
+ *   the managers cannot say.
  */
 export async function confirmPorts(
   api: SwarmApi,
@@ -31,23 +36,54 @@ export async function confirmPorts(
   const look = async () => {
     try {
       const overview = await api.overview();
-      return { missing: listUnserved(overview, ids), problems: overview.problems };
+      const missing = [
+        ...listUnserved(overview, ids),
+        ...listUnrestricted(overview, services, 'disconnected'),
+      ];
+      return { missing, overview };
     } catch (error) {
       if (!(error instanceof CliError)) throw error;
-      return { missing: [`the published ports were not checked: ${error.message}`], problems: [] };
+      return { missing: [`the published ports were not checked: ${error.message}`] };
     }
   };
-  const timeoutMs = Math.min(options.timeoutMs, SETTLE_MS);
-  const { missing, problems } = await poll({ ...options, timeoutMs }, async (isLast) => {
+  const timeoutMs = Math.min(options.timeoutMs, LOOPBACK_MS);
+  const settledMs = performance.now() + SETTLE_MS;
+  const { missing, overview } = await poll({ ...options, timeoutMs }, async (isLast) => {
     const result = await look();
-    return isLast || result.missing.length === 0 ? { text: '', result } : { text: '' };
+    const mayListen = result.overview?.services.some(
+      ({ id, isDeaf, closedPorts }) => ids.has(id) && isDeaf && closedPorts,
+    );
+    const isFinal = isLast || (performance.now() > settledMs && !mayListen);
+    return isFinal || result.missing.length === 0 ? { text: '', result } : { text: '' };
   });
   assertComplete(missing);
-  for (const { code, object, summary, remedy } of problems)
+  if (overview === undefined) return;
+  const notify: Warn = (text, kind) =>
+    (options.notify ?? console.error)(printable(formatWarning(text, kind)));
+  for (const { code, object, summary, remedy } of overview.problems)
     if (code === 'port_taken' && keys.has(object.name))
-      (options.notify ?? console.error)(
-        printable(formatWarning(`${summary}: ${remedy}`, 'less_redundancy')),
-      );
+      notify(`${summary}: ${remedy}`, 'less_redundancy');
+  for (const text of listUnrestricted(overview, services, 'down')) notify(text, 'node_pending');
+}
+
+/** A node forwards without its agent or its managers, by the last access rules that it got. A site's ports are its own. */
+function listUnrestricted(
+  { nodes }: Overview,
+  services: readonly ServiceJson[],
+  state: 'disconnected' | 'down',
+): string[] {
+  const names = services.flatMap(({ Spec: { Name, Labels = {} }, Endpoint }) => {
+    const isRestricted = 'shoal.allow-from' in Labels || 'shoal.bind' in Labels;
+    const isEverywhere = Endpoint?.Ports?.some(({ PublishMode }) => PublishMode !== 'host');
+    return isRestricted && isEverywhere && !('shoal.site' in Labels) ? Name : [];
+  });
+  const behind = nodes.flatMap((node) =>
+    node.state === state && !node.hasLeft && !node.isSiteOffline ? node.name : [],
+  );
+  if (names.length === 0 || behind.length === 0) return [];
+  return [
+    `the ports of ${listSome(names, NAMES_MAX)} keep their former access rules on ${listSome(behind, NAMES_MAX)} (${state}) until the agent there reconnects: see 'shoal status'`,
+  ];
 }
 
 function listUnserved(overview: Overview, ids: ReadonlySet<string>): string[] {
@@ -66,7 +102,7 @@ function listUnserved(overview: Overview, ids: ReadonlySet<string>): string[] {
     closedPorts.map(
       (port) =>
         explain('port', (one) => one === port) ??
-        `no node has opened ${port} for ${name}: see 'shoal status'`,
+        `no node serves ${port} for ${name}: see 'shoal status'`,
     ),
   );
   // A node that has given no report may be the holder.

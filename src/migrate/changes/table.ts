@@ -292,7 +292,7 @@ export const CHANGES = {
   options_are_refused: {
     release: '0.10.0',
     ifYou:
-      'use an unknown network option or mount flag, give a key two values in flags, or have a file that adds a policy, `internal` or `encrypted` to an existing network',
+      'use an unknown network option or mount flag, give a label, option or mount field two values, or have a file that adds a policy, `internal` or `encrypted` to an existing network',
     remedy:
       'Correct or remove it, or give the network a new name. Each is now an error, instead of being ignored.',
   },
@@ -376,7 +376,7 @@ export const CHANGES = {
     ifYou:
       'deploy a service while another program or host still has its published port or floating address',
     remedy:
-      'Add `--detach`, or free it first. A command that waits now fails if no node serves the port.',
+      'Add `--detach`, or free it first. A command that waits now fails if no node serves the port, and `service create` also waits for its hostnames.',
   },
   port_addresses: {
     release: '0.10.0',

@@ -387,6 +387,18 @@ t.test('a network with a local driver becomes an overlay', async (t) => {
     );
     t.match(warnings, exactly([warning]));
   }
+  const bridge = (option: string) =>
+    convert('', `networks: {default: {driver: bridge, driver_opts: {${option}}}}`);
+  const prefix = 'com.docker.network.bridge';
+  for (const option of [
+    'host_binding_ipv4: 127.0.0.1',
+    'enable_icc: false',
+    'enable_ip_masquerade: 0',
+  ])
+    t.throws(() => bridge(`${prefix}.${option}`), { message: /restricts only a bridge/ }, option);
+  t.throws(() => bridge('encrypted: true'), { message: /needs 'driver: overlay'/ });
+  for (const option of ['name: br0', 'enable_icc: true'])
+    t.doesNotThrow(() => bridge(`${prefix}.${option}`), option);
 });
 
 t.test('COMPOSE_PROJECT_NAME is the name of the stack unless it is set', async (t) => {

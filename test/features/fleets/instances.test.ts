@@ -172,6 +172,7 @@ t.test('a missing or contested value is refused with its sites', async (t) => {
     [web('user: $SITE_TILL_COUNT'), /^site São Paulo: .*add the node label till_count/],
     [web('user: $WHO'), /^sites berlin, São Paulo: .*variable WHO is not set/],
     [web(`user: "\${SITE_RACK:-a}"`), /^site berlin: .*SITE_RACK is ambiguous.*rack=a and rack=b/],
+    [web('user: a'), /sites\/\.env: no site reads it/, { 'sites/.env': 'A=1' }],
     [web('user: a'), /move it to berlin\/\.env/, { 'sites/berlin.env': '' }],
     [
       web('user: a'),

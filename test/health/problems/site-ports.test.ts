@@ -66,6 +66,11 @@ t.test('a port is closed only if every node that should open it says so', async 
     reporting({
       notices: [{ code: 'port_taken', object: { kind: 'port', name }, text: '', remedy: '' }],
     });
+  const targetPort = factsOf({}).services[0]?.ports[0]?.targetPort ?? 0;
+  const deaf = (onLoopback: number[]) =>
+    reporting({
+      deafTasks: [{ service: 'berlin', listensOn: [], onLoopback, since: { ageMs: 0 } }],
+    });
   const berlin = taken('tcp/8080 of berlin');
   const rows: [string, Changes, boolean][] = [
     ['one of two nodes', { 3: berlin }, false],
@@ -77,6 +82,8 @@ t.test('a port is closed only if every node that should open it says so', async 
       { 3: reporting({ addresslessServices: ['berlin'] }), 4: berlin },
       true,
     ],
+    ['the task listens only on loopback', { 4: deaf([targetPort]) }, true],
+    ['the task may still be starting', { 4: deaf([]) }, false],
     ['another port', { 3: taken('tcp/81 of berlin'), 4: berlin }, false],
   ];
   for (const [what, changes, isClosed] of rows)

@@ -46,6 +46,12 @@ export function findSiteFiles(
   warn: Warn,
 ) {
   if (isExplicit && !isDirectory(root)) throw usage(`--site-dir: ${root} is not a directory`);
+  // A directory that the user has named may be the project's.
+  if (!isExplicit && existsSync(join(root, '.env')))
+    throw specError(
+      nameOfFile(join(root, '.env')),
+      'no site reads it: move values for all sites to the .env beside the compose file',
+    );
   const entries = listEntries(root).filter((name) => !name.startsWith('.'));
   const bySlug = groupBy(
     entries.filter((name) => isDirectory(join(root, name))),

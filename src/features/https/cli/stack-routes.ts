@@ -1,12 +1,11 @@
 /** This file has what a deployment does for the labels `shoal.http.*`. */
 
-import { printable } from '../../../base/printable.ts';
 import type { Json, ServiceJson } from '../../../cli/client/docker-json.ts';
 import type { SwarmApi } from '../../../cli/client/swarm-api.ts';
 import type { Stack, StackService } from '../../../cli/compose/convert.ts';
-import { specError, unfinished } from '../../../cli/error.ts';
+import { specError } from '../../../cli/error.ts';
 import type { DeployStep, PlannedServices } from '../../../cli/stack/step.ts';
-import { poll, type WaitOptions } from '../../../cli/stack/wait.ts';
+import type { WaitOptions } from '../../../cli/stack/wait.ts';
 import {
   adviseOnTakenRoute,
   findPortConflict,
@@ -26,7 +25,7 @@ import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
 import { readHtpasswd } from '../core/htpasswd.ts';
 import { checkFor, readOwnCertificate } from '../manager/own-certificate.ts';
-import { describeOpenRoutes, describeRoute, fetchRoutes, urlOf } from './routes.ts';
+import { waitForNames } from './wait-for-names.ts';
 
 const labelsOf = (spec: Json) => (spec['Labels'] ?? {}) as Labels;
 
@@ -155,7 +154,6 @@ export function listSecretNames(spec: Json): string[] {
     .flatMap((name) => [name, `${labels[NAMESPACE_LABEL]}_${name}`]);
 }
 
-/** Waits until the names of the stack are served as their labels ask. @throws CliError after the timeout. */
 async function waitForRoutes(api: SwarmApi, stack: Stack, options: WaitOptions): Promise<void> {
   const names = new Set(
     stack.services.flatMap(({ name, spec }) => {
@@ -163,19 +161,5 @@ async function waitForRoutes(api: SwarmApi, stack: Stack, options: WaitOptions):
       return 'shoal.http.host' in labelsOf(spec) && Replicated?.Replicas !== 0 ? name : [];
     }),
   );
-  if (names.size === 0) return;
-  const served = await poll(
-    { ...options, remedy: "the stack is deployed; see 'shoal status'" },
-    async () => {
-      const routes = (await fetchRoutes(api.client)).filter(({ service }) => names.has(service));
-      const lost = routes.find(({ isFinal }) => isFinal);
-      if (lost)
-        throw unfinished(
-          printable(`the stack is deployed, but ${urlOf(lost)} is ${describeRoute(lost)}`),
-        );
-      const text = describeOpenRoutes(routes);
-      return text === undefined ? { text: '', result: routes } : { text };
-    },
-  );
-  for (const route of served) options.print(printable(`${urlOf(route)}: ${describeRoute(route)}`));
+  await waitForNames(api, names, 'stack', options);
 }

@@ -51,6 +51,7 @@ const ACCEPT = [
 ].join(', ');
 
 const field = z.string().optional();
+const errorsJson = z.object({ errors: z.array(z.unknown()) });
 const tokenJson = z.object({ token: field, access_token: field });
 
 export interface RegistryOrder {
@@ -304,6 +305,8 @@ class Registry {
   /** @param reference A tag, or a digest, which the text must have. */
   async fetch(kind: 'manifests' | 'blobs', reference: string): Promise<RegistryDocument> {
     const { status, headers, text } = await this.#request('GET', `${kind}/${reference}`, readText);
+    if (status === 404 && !errorsJson.safeParse(parseJson(text)).success)
+      await this.#assertIsRegistry();
     if (status !== 200) throw refusedWith(status);
     const digest = digestOfText(text);
     if (text === '' || (reference.includes(':') && digest !== reference))
@@ -311,6 +314,23 @@ class Registry {
     const document = { text, mediaType: headers['content-type'] };
     this.#order.memory.keepDocument(this.#nameOf(digest), document);
     return document;
+  }
+
+  /** A reverse proxy without its backend responds to everything with 404, but a registry always has `/v2/`. */
+  async #assertIsRegistry(): Promise<void> {
+    const url = new URL(`${this.#scheme}://${this.#endpoint.host}/v2/`);
+    const { status } = await this.#send(url, readHead, {
+      method: 'GET',
+      authorization: this.#authorization,
+      headers: {},
+    });
+    if (status === 404)
+      throw new RegistryError(
+        'unreachable',
+        status,
+        'no registry responds there: /v2/ has the status 404',
+      );
+    if (status !== 200 && status !== 401) throw refusedWith(status);
   }
 
   /** Requests one byte. Whatever a storage host responds, it cannot tell whether the image exists. */

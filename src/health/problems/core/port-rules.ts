@@ -62,7 +62,10 @@ function listOpeners(facts: Facts, service: ServiceFacts, ports: readonly Port[]
   );
 }
 
-/** Returns a function that names a service's ports that no node has opened. A node without a report may have. */
+/**
+ * Returns a function that names a service's ports that no node has opened, or whose tasks all listen only on loopback.
+ * A node without a report may serve them.
+ */
 export function findClosedPorts(facts: Facts): (service: ServiceFacts) => string[] {
   const takenAt = groupBy(
     facts.nodes.flatMap((node) =>
@@ -72,12 +75,16 @@ export function findClosedPorts(facts: Facts): (service: ServiceFacts) => string
     ),
     ({ name }) => name,
   );
+  const notListening = groupNonListeningTasks(facts);
+  const isOnLoopback = (service: ServiceFacts, port: Port) =>
+    tcpPortsOf(service).includes(port) &&
+    notListening.get(service.name)?.every(({ task }) => task.onLoopback?.includes(port.targetPort));
   return (service) => {
     if (facts.scope !== 'swarm' || service.desired === 0) return [];
     const isAddressless = findAddressless(facts, service) !== undefined;
     return service.ports.flatMap((port) => {
       const name = namePort(keyOfPort(service, port), service);
-      if (isAddressless) return name;
+      if (isAddressless || isOnLoopback(service, port)) return name;
       if (!takenAt.has(name)) return [];
       const taken = new Set(takenAt.get(name)?.map(({ node }) => node));
       const nodes = listOpeners(facts, service, [port]);

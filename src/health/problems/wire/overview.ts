@@ -145,7 +145,7 @@ export interface ServiceOverview {
   readonly isLosingClients?: true;
   /** A task listens on none of the target ports. It may still be starting. */
   readonly isDeaf?: true;
-  /** No node has opened these published ports, which are named as in problems. Absent if there are none. */
+  /** No node serves these published ports, which are named as in problems. Absent if there are none. */
   readonly closedPorts?: readonly string[];
   /** `requests` is absent unless the service has had recent requests by a host name. */
   readonly requests?: RequestOverview;

@@ -53,6 +53,19 @@ const respondWith =
   (_, response) =>
     response.writeHead(status).end();
 
+t.test('a bare 404 means absent only where a registry responds', async (t) => {
+  const site = await open(t);
+  for (const [root, failure] of [
+    [200, 'absent'],
+    [401, 'absent'],
+    [404, 'unreachable'],
+  ] as const) {
+    site.serve = (request, response) =>
+      response.writeHead(request.url === '/v2/' ? root : 404).end('404 page not found');
+    t.match(await site.registries.lookUp(IMAGE, undefined), { failure }, String(root));
+  }
+});
+
 t.test('a manifest is read only for a new digest', async (t) => {
   const { registry, registries, probe } = await open(t);
   const { digest } = registry;
