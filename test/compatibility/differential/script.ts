@@ -62,8 +62,6 @@ const HOSTNAME_LABELS = { 'shoal.http.host': '$STACK.test', 'shoal.http.certific
 /** Returns the service's section of a compose file. */
 export const toService = (app: App, version: number, behaviour: Behaviour = 'good') => ({
   image: 'host',
-  // The program is in the checkout.
-  user: 'root',
   command: ['perl', '$APP', String(version), String(behaviour)],
   ...(app.entry === 'port' && { ports: ['$PORT:80'] }),
   ...(app.volume && { volumes: [`${app.volume}:/data`], environment: { DATA: '/data' } }),

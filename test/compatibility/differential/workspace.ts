@@ -1,9 +1,9 @@
 /** The home directory, programs and variables with which a case's shell commands run. */
 import { once } from 'node:events';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { chmodSync, copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
 import { createServer as createHttpServer } from 'node:http';
 import { connect, createServer, type Server } from 'node:net';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { pipeline, Transform } from 'node:stream';
 import { AgentClient } from '../../../src/cli/client/agent-client.ts';
 import { scratch, type TestLab } from '../../e2e/support/lab.ts';
@@ -51,6 +51,12 @@ export async function openWorkspace(
     JSON.stringify({ swarms: [{ id: swarm.ID, managers }] }),
   );
 
+  // Tasks run as nobody, who may be unable to read the checkout.
+  const shared = scratch(owner);
+  const app = join(shared, 'app.pl');
+  copyFileSync('test/compatibility/differential/app.pl', app);
+  for (const path of [shared, app]) chmodSync(path, 0o755);
+
   const listen = async (name: string, server: Server) => {
     await once(server.listen(join(home, name)), 'listening');
     owner.teardown(() => void server.close());
@@ -69,7 +75,7 @@ export async function openWorkspace(
     STACK: stack,
     WEB: `${stack}_web`,
     PORT: port,
-    APP: resolve('test/compatibility/differential/app.pl'),
+    APP: app,
     MOST_CPUS: ((0.6 * Number(node.Description.Resources?.NanoCPUs)) / 1e9).toFixed(1),
     AGENT: socket,
     ENGINE: await listen('engine.sock', createEngine()),
