@@ -110,6 +110,6 @@ export function describeEvidence(outcome: ScenarioOutcome, columnsMax = Infinity
     ...describeMissing(recording).map(printable),
     ...describeReplay(outcome),
     ...listNotes(outcome).map(printable),
-    ...warnings.map((text) => formatWarning(text, 'scenario_limit')),
+    ...warnings.map((text) => formatWarning(printable(text), 'scenario_limit')),
   ];
 }

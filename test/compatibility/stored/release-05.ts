@@ -8,7 +8,8 @@ export async function checkAdditionsOf05(t: Test, lab: TestLab): Promise<void> {
   const volumes = await lab.shoal('node1', 'volume', 'ls', '--json');
   t.match(JSON.parse(volumes.stdout), [{ name: /^data$/, node: 'node1', pinnedBy: ['web.1'] }]);
   const changed = await lab.shoal('node1', 'service', 'update', '-d', '--env-add', 'A=1', 'hourly');
-  t.match(changed, { code: 0, stderr: 'is ambiguous' }, 'a schedule that is now refused may stay');
+  t.match(changed, { code: 0 }, 'a schedule that is now refused may stay');
+  t.match((await lab.shoal('node1', 'status', '--json')).stdout, 'is ambiguous', 'and is reported');
   t.match(await lab.call('node1', 'GET', '/services/hourly'), {
     Spec: { Labels: { 'shoal.schedule': '0 3 * * ? *' } },
     JobStatus: { Schedule: { NextRun: /:03:00Z$/ } },

@@ -1,3 +1,4 @@
+import { printable } from '../../../base/printable.ts';
 import { listSome } from '../../../base/list-some.ts';
 import { formatTable } from '../../../cli/output.ts';
 import { formatWarning } from '../../../model/warnings.ts';
@@ -36,7 +37,7 @@ export function formatInventory({ mounts, items }: Pick<BackupStatus, 'mounts' |
   );
   return [
     ...(mounts.length > 0 ? ['', table] : []),
-    ...warnings.map((text) => formatWarning(text, 'backup_quality')),
+    ...warnings.map((text) => formatWarning(printable(text), 'backup_quality')),
   ]
     .map((line) => `${line}\n`)
     .join('');
