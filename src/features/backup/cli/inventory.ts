@@ -1,5 +1,5 @@
-import { printable } from '../../../base/printable.ts';
 import { listSome } from '../../../base/list-some.ts';
+import { printable } from '../../../base/printable.ts';
 import { formatTable } from '../../../cli/output.ts';
 import { formatWarning } from '../../../model/warnings.ts';
 import { describeChanges } from '../core/changes.ts';
