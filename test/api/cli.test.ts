@@ -43,7 +43,7 @@ t.test('version and info describe the agent', { skip }, async (t) => {
   const version = await docker('version');
   t.equal(version.exit, 0, version.stderr);
   t.match(version.stdout, /Server: Shoal\n Engine:\n {2}Version: +0\.10\.0\n/);
-  t.match(version.stdout, /API version: +1\.51 \(minimum version 1\.24\)/);
+  t.match(version.stdout, /API version: +1\.57 \(minimum version 1\.24\)/);
   const info = await docker('info');
   t.equal(info.exit, 0, info.stderr);
   t.equal(info.stderr.trim(), '', 'no warning');

@@ -40,7 +40,7 @@ t.test('a tool that needs an admin is refused once', async (t) => {
 
 /** The agent revokes its caller as soon as a stream or a forwarded port is open. */
 async function startRevokingAgent(t: Test): Promise<string> {
-  const service = { ID: 's', Spec: { Name: 'web' } };
+  const service = { ID: 's', Spec: { Name: 'web', TaskTemplate: {} } };
   const answers: Readonly<Record<string, unknown>> = {
     '/services/web': service,
     '/tasks': [{ ID: 't', Slot: 1, NodeID: 'n', Status: { State: 'running' } }],

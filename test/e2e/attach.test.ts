@@ -127,31 +127,36 @@ t.test('attaches with a requested address, and refuses invalid requests', { skip
   succeeded(t, await lab.shoal('node1', 'network', 'detach', 'mesh', '--netns', blue.name));
 });
 
-t.test("warns of a capped MTU, a misspelled option and a service's name", { skip }, async (t) => {
-  const lab = await sharedLab();
-  const run = (node: string, line: string) => lab.shoal(node, ...line.split(' '));
-  const created = await run(
-    'node1',
-    'network create --attachable -o encrypt -o com.docker.network.driver.mtu=8000 jumbo',
-  );
-  t.match(created, { code: 0, stderr: /NOT encrypted.*MTU 8000 .* get 1450/ });
-  succeeded(
-    t,
-    await run('node1', 'service create -d --name red --replicas 0 --network jumbo host sleep 1'),
-  );
-  const { name } = await Netns.make(t);
-  t.match(await run('node2', `network attach jumbo --netns ${name} --name red`), {
-    code: 0,
-    stdout: /mtu 1450/,
-    stderr: /^warning: red is also a name of service red/,
-  });
-  succeeded(t, await run('node2', `network detach jumbo --netns ${name}`));
-  succeeded(t, await run('node1', 'service rm red'));
-  const isNoted = async () => (await run('node1', 'status --all')).stdout.includes('NOT encrypted');
-  await until('the status notes the option', 20_000, isNoted);
-  succeeded(t, await run('node1', 'swarm update --encrypt-network jumbo'));
-  await until('the remedy removes the note', 20_000, async () => !(await isNoted()));
-});
+t.test(
+  "warns of a capped MTU and a service's name, and refuses a misspelled option",
+  { skip },
+  async (t) => {
+    const lab = await sharedLab();
+    const run = (node: string, line: string) => lab.shoal(node, ...line.split(' '));
+    const create = (option: string) =>
+      run('node1', `network create --attachable -o ${option} jumbo`);
+    t.match(await create('encrypt'), { code: 1, stderr: /did you mean encrypted\?/ });
+    const created = await create('com.docker.network.driver.mtu=8000');
+    t.match(created, { code: 0, stderr: /MTU 8000 .* get 1450/ });
+    succeeded(
+      t,
+      await run('node1', 'service create -d --name red --replicas 0 --network jumbo host sleep 1'),
+    );
+    const { name } = await Netns.make(t);
+    t.match(await run('node2', `network attach jumbo --netns ${name} --name red`), {
+      code: 0,
+      stdout: /mtu 1450/,
+      stderr: /^warning: red is also a name of service red/,
+    });
+    succeeded(t, await run('node2', `network detach jumbo --netns ${name}`));
+    succeeded(t, await run('node1', 'service rm red'));
+    const isNoted = async () =>
+      (await run('node1', 'status --all')).stdout.includes('NOT encrypted');
+    await until('the status notes the option', 20_000, isNoted);
+    succeeded(t, await run('node1', 'swarm update --encrypt-network jumbo'));
+    await until('the remedy removes the note', 20_000, async () => !(await isNoted()));
+  },
+);
 
 t.test('detaches a deleted namespace and releases its address', { skip }, async (t) => {
   const lab = await sharedLab();

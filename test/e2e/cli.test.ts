@@ -25,7 +25,7 @@ t.test('a node outside a swarm refuses swarm commands', { skip }, async (t) => {
 
   const version = succeeded(t, await docker('version'), 'version');
   t.match(version, /Server: Shoal/);
-  t.match(version, /API version: +1\.51 \(minimum version 1\.24\)/);
+  t.match(version, /API version: +1\.57 \(minimum version 1\.24\)/);
   const info = succeeded(t, await docker('info'), 'info');
   t.match(info, / Swarm: inactive/);
   t.match(info, / {2}Data Path Driver: (kernel|native|portable)/);

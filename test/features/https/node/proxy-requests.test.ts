@@ -43,6 +43,7 @@ const SERVICES = Object.entries({
       `shoal.http.${key}`,
       `${value}`,
     ]),
+    ...(http.host === 'shop.test' ? [] : [['shoal.http.certificate', 'none']]),
     ...(name === 'office' ? [['shoal.allow-from', '127.0.0.1/32']] : []),
   ]) as Record<string, string>,
   networks: [{ target: NETWORK }],
@@ -70,8 +71,10 @@ async function startProxy(t: Test, caddy: Caddy) {
   const netns = await Netns.make(t);
   await netns.must(['ip', 'link', 'set', 'lo', 'up']);
   const root = issue(folder, 'root');
-  const leaf = issue(folder, 'leaf', { by: root, names: ['shop.test'] });
-  const certificates = new Map([['shop.test', { chainPem: leaf.certificate, keyPem: leaf.key }]]);
+  const names = ['shop.test', 'www.shop.test'];
+  const leaf = issue(folder, 'leaf', { by: root, names });
+  const pair = { chainPem: leaf.certificate, keyPem: leaf.key };
+  const certificates = new Map(names.map((name) => [name, pair]));
   const input = {
     sites: listServedSites(SERVICES, certificates),
     networkIds: new Set([NETWORK]),

@@ -50,8 +50,8 @@ async function open(t: Test) {
 
 const respondWith =
   (status: number): RequestListener =>
-  (_, response) =>
-    response.writeHead(status).end();
+  ({ url }, response) =>
+    response.writeHead(url === '/v2/' ? 200 : status).end();
 
 t.test('a bare 404 means absent only where a registry responds', async (t) => {
   const site = await open(t);
