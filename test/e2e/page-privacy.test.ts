@@ -63,7 +63,7 @@ const FAILURES: Readonly<Record<string, Failure>> = {
 };
 
 function specOf(Name: string, container: object, template: object = {}) {
-  const labels = { key: MARK, 'shoal.balance': MARK };
+  const labels = { key: MARK };
   return {
     Name,
     Labels: labels,
@@ -89,11 +89,11 @@ function specOf(Name: string, container: object, template: object = {}) {
 async function searchReport(t: Test, lab: TestLab): Promise<void> {
   const post = (path: string, body: object) =>
     lab.call('node1', 'POST', path, body) as Promise<{ ID: string }>;
-  const Labels = { key: MARK, 'shoal.drain': MARK };
+  const Labels = { key: MARK };
   const Data = btoa(MARK);
   const secret = await post('/secrets/create', { Name: 'key', Data, Labels });
   const config = await post('/configs/create', { Name: 'settings', Data, Labels });
-  await lab.createNetwork('mesh', { Labels, Options: { encrypted: '', password: MARK } });
+  await lab.createNetwork('mesh', { Labels, Options: { encrypted: '', 'com.docker.network.password': MARK } });
   const File = { Name: 'file', UID: '0', GID: '0', Mode: 0o400 };
   const auth = btoa(JSON.stringify({ username: 'me', password: MARK }));
   const spec = specOf('reader', {
