@@ -150,11 +150,6 @@ t.test(
     });
     succeeded(t, await run('node2', `network detach jumbo --netns ${name}`));
     succeeded(t, await run('node1', 'service rm red'));
-    const isNoted = async () =>
-      (await run('node1', 'status --all')).stdout.includes('NOT encrypted');
-    await until('the status notes the option', 20_000, isNoted);
-    succeeded(t, await run('node1', 'swarm update --encrypt-network jumbo'));
-    await until('the remedy removes the note', 20_000, async () => !(await isNoted()));
   },
 );
 

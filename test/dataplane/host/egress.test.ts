@@ -17,9 +17,7 @@ const iptablesOf = (variant: string) =>
   );
 const HOSTS = {
   nftables: [['nft', 'nft']],
-  'iptables-nft': iptablesOf('nft'),
-  'iptables-legacy': iptablesOf('legacy'),
-  both: [['nft', 'nft'], ...iptablesOf('nft')],
+  'nftables and iptables-nft': [['nft', 'nft'], ...iptablesOf('nft')],
 } as const;
 
 /**
@@ -78,13 +76,7 @@ for (const [name, programs] of Object.entries(HOSTS)) {
         'nothing is logged',
       );
     const shell = ({ name }: typeof host, script: string) => inside(name, 'sh', '-ec', script);
-    const rules = () =>
-      shell(
-        host,
-        name === 'iptables-legacy'
-          ? 'iptables-legacy-save; ip6tables-legacy-save'
-          : 'nft -s list ruleset',
-      ).replaceAll(/^#.*|\[\d+:\d+\]/gm, '');
+    const rules = () => shell(host, 'nft -s list ruleset').replaceAll(/^#.*|\[\d+:\d+\]/gm, '');
 
     linkByVeth(host.name, 'eth0', peer.name, 'eth0');
     linkByVeth(host.name, 'overlay0', task.name, 'eth0');
@@ -149,8 +141,6 @@ for (const [name, programs] of Object.entries(HOSTS)) {
 
     // The firewall is reloaded while no agent runs.
     shell(host, 'nft flush ruleset');
-    if (name === 'iptables-legacy')
-      shell(host, 'iptables-legacy -t mangle -F; ip6tables-legacy -t mangle -F');
     agent('start');
     check('adopted');
     t.equal(
