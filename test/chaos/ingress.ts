@@ -4,6 +4,7 @@ import type { LabDriver } from '../../src/lab/agent.ts';
 import type { TestLab } from '../e2e/support/lab.ts';
 import { countOf, numberOf, readOptions } from '../support/command-line.ts';
 import { compileLoad } from '../support/compile.ts';
+import { childrenOf } from '../support/proc.ts';
 import { requireRoot, requireTools } from '../support/require-tools.ts';
 import { until } from '../support/until.ts';
 import { bodyOf, call, closeConnections } from './api.ts';
@@ -132,7 +133,8 @@ class Service {
     for (const id of ids.split('\n').filter((text) => text !== '')) {
       const format = '{{.Status.ContainerStatus.PID}}';
       const pid = await docker(this.#test, 'inspect', '--type', 'task', '--format', format, id);
-      if (Number(pid) > 1) pids.push(Number(pid));
+      // The reported process is the task's init, which a stop signal would not pass through.
+      if (Number(pid) > 1) pids.push(...childrenOf(Number(pid)).slice(0, 1));
     }
     return pids;
   }

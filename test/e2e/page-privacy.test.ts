@@ -93,7 +93,10 @@ async function searchReport(t: Test, lab: TestLab): Promise<void> {
   const Data = btoa(MARK);
   const secret = await post('/secrets/create', { Name: 'key', Data, Labels });
   const config = await post('/configs/create', { Name: 'settings', Data, Labels });
-  await lab.createNetwork('mesh', { Labels, Options: { encrypted: '', 'com.docker.network.password': MARK } });
+  await lab.createNetwork('mesh', {
+    Labels,
+    Options: { encrypted: '', 'com.docker.network.password': MARK },
+  });
   const File = { Name: 'file', UID: '0', GID: '0', Mode: 0o400 };
   const auth = btoa(JSON.stringify({ username: 'me', password: MARK }));
   const spec = specOf('reader', {

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { recordFigure } from '../support/figures.ts';
 import { skipUnless } from '../support/prerequisites.ts';
+import { childrenOf } from '../support/proc.ts';
 import { until } from '../support/until.ts';
 import { shoalArgv, TestLab } from './support/lab.ts';
 import { start } from './support/process.ts';
@@ -94,9 +95,10 @@ t.test(
 
     const ids = (await docker('service', 'ps', '--no-trunc', '-q', 'web')).split('\n');
     const format = '{{.Slot}} {{.Status.ContainerStatus.PID}}';
-    const [slot, pid] = (
+    const [slot, init] = (
       await docker('inspect', '--type', 'task', '--format', format, ids[0] ?? '')
     ).split(' ');
+    const [pid] = childrenOf(Number(init));
     const ejections = async () => (await lab.status('node1')).counters.totals['vipEjections'] ?? 0;
     t.equal(await ejections(), 0, 'no ejections before the task hangs');
     const stoppedMs = nowMs();

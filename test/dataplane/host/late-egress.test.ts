@@ -43,7 +43,7 @@ t.test('a restricted task gets its rules before its late egress', { skip }, asyn
     60_000,
     () => existsSync(record) && reaches(site.task, SERVER),
   );
-  t.equal(readFileSync(record, 'utf8'), '0\n0\n');
+  t.match(readFileSync(record, 'utf8'), /^(?:0\n){2,}$/, 'no load found a port');
   t.notOk(reaches(site.task, CLIENT));
   t.strictSame(textsOf(await agent.ask('retry')), []);
 });
