@@ -13,6 +13,7 @@ import {
   FEATURE_COMMANDS,
   loadDeploySteps,
   loadFleets,
+  loadWaitForNames,
 } from './features/cli.ts';
 
 const loadNodeFeatures = async () => (await import('./features/node.ts')).NODE_FEATURES;
@@ -32,7 +33,7 @@ const COMMON_MODULES: CommandModules = {
   },
   service: async () => {
     const { addServiceCommands } = await import('./cli/service/command.ts');
-    const { waitForNames } = await import('./features/https/cli/wait-for-names.ts');
+    const waitForNames = await loadWaitForNames();
     return (program) => addServiceCommands(program, waitForNames);
   },
   'secret config': async () => (await import('./cli/blobs.ts')).addBlobCommands,

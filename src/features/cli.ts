@@ -26,4 +26,7 @@ const DEPLOY_STEPS: readonly (() => Promise<DeployStep>)[] = [
 
 export const loadDeploySteps = () => Promise.all(DEPLOY_STEPS.map((load) => load()));
 
+export const loadWaitForNames = async () =>
+  (await import('./https/cli/wait-for-names.ts')).waitForNames;
+
 export const loadFleets = () => import('./fleets/cli/index.ts');
