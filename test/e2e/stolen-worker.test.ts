@@ -129,9 +129,11 @@ t.test('a stolen worker controls only its own work', { skip, timeout }, async (t
     const labels = '--label shoal.http.host=site.test --label shoal.http.certificate=none';
     await create(
       'site',
-      `--network front --constraint node.hostname==node2 ${labels}`,
+      `-d --network front --constraint node.hostname==node2 ${labels}`,
       appArgv('site', 80),
     );
+    // This waits for the task, and not for a proxy that serves its name.
+    await cli('service scale site=1');
     await cli('service update -d --update-monitor 10m --env-add VERSION=2 site');
     await untilRejected('error_counts');
     t.match(
