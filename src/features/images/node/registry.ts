@@ -270,7 +270,7 @@ class Registry {
   #tls: ReturnType<typeof readCertificates> | undefined;
   /** By host. The check may need a DNS query. */
   readonly #insecure = new Map<string, Promise<boolean>>();
-  /** From then on, a failed connection is an outage, and not a site without a registry. */
+  /** Once the registry has responded, a failed connection counts as `unavailable` instead of `unreachable`. */
   #hasResponded = false;
 
   constructor(endpoint: Endpoint, order: RegistryOrder) {

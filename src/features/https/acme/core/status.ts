@@ -3,7 +3,7 @@ import type { CertificateStatus } from '../../core/certificate-status.ts';
 import { dueTimeMs, longest, renewalTimeMs, waitForAccount } from './limits.ts';
 import { type AcmeView, hasOpenOrder, rowOf, waitForIssuer, waitForOrder } from './plan.ts';
 
-/** It has the form of the issuer's own refusal (RFC 8555 §6.7). */
+/** The error for a private name, written like an ACME problem from the issuer (RFC 8555 §6.7). */
 const PRIVATE_NAME = "rejectedIdentifier: Let's Encrypt certifies only names of public domains";
 
 /** Describes the names for which the leader orders certificates. Any manager can do that. */
