@@ -39,12 +39,15 @@ const CONDITIONS: Conditions = {
   skewMs: 0,
 };
 
+/** An explicit action, or the default for a volume with lasting data or for one that is declared free. */
+type Action = NonNullable<UpdateConfig['failureAction']> | 'lasting' | 'scratch';
+
 class Site {
   readonly world: ClusterWorld;
   readonly programs = { ...PROGRAMS };
   readonly #spec: ServiceSpec;
 
-  constructor(seed: number, failureAction?: UpdateConfig['failureAction'], image = 'first') {
+  constructor(seed: number, action: Action = 'scratch', image = 'first') {
     const world = new ClusterWorld(seed, { orchestrator: Orchestrator, conditions: CONDITIONS });
     this.world = world;
     world.changeLeader(1);
@@ -53,13 +56,17 @@ class Site {
     node.programs = this.programs;
     node.isUnchecked = () => this.service.updateStatus?.isUnchecked === true;
     this.#spec = serviceSpec('web', {
-      labels: { 'shoal.http.host': 'blog.test' },
+      labels: {
+        'shoal.http.host': 'blog.test',
+        ...(action === 'scratch' && { 'shoal.volumes': 'free' }),
+      },
       mode: { kind: 'replicated', replicas: 1 + (seed % 2) },
       task: {
         container: { image, mounts: [{ type: 'volume', source: 'data', target: '/d' }] },
         networks: [{ target: networkId(1) }],
       },
-      ...(failureAction && { update: { parallelism: 1, failureAction } }),
+      ...(action !== 'lasting' &&
+        action !== 'scratch' && { update: { parallelism: 1, failureAction: action } }),
     });
     world.commit(() => [{ kind: 'service_create', id: ID, spec: this.#spec }]);
     this.run(20_000);
@@ -132,7 +139,7 @@ const SEEDS = Array.from({ length: fuzzRuns(4) }, (_, at) => at + 1);
 const BACK = 'rollback completed task-failed first';
 
 for (const [image, ...outcomes] of [
-  // By default, with an explicit rollback, and with `pause`.
+  // By default without lasting data, with an explicit rollback, and with `pause`, the default for lasting data.
   ['second', 'completed', 'completed', 'completed'],
   ['migrating', 'completed', 'completed', 'completed'],
   ['slow', 'completed', 'completed', 'completed'],
@@ -143,12 +150,13 @@ for (const [image, ...outcomes] of [
   ['gateway', 'held task-overdue', BACK, 'held task-overdue'],
 ] as const)
   t.test(`the version ${image}`, async (t) => {
-    for (const [at, action] of ([undefined, 'rollback', 'pause'] as const).entries())
+    for (const [at, action] of (['scratch', 'rollback', 'pause', 'lasting'] as const).entries())
       for (const seed of SEEDS) {
         const site = new Site(seed, action).deploy(image);
         // A write that changes no task must not change the outcome.
         if (seed % 4 > 1) site.relabel();
-        const expected = outcomes[at] === BACK ? BACK : `${outcomes[at]} ${image}`;
+        const outcome = outcomes[Math.min(at, 2)];
+        const expected = outcome === BACK ? BACK : `${outcome} ${image}`;
         t.equal(site.settle(), expected, `${action}, seed ${seed}`);
         if (site.verdict?.state !== 'held') continue;
         t.equal(site.verdict.isDown, seed % 2 ? undefined : true, 'a second replica keeps serving');
