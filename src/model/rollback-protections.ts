@@ -9,7 +9,7 @@ import { coversAddress, coversPort } from './policy/policy.ts';
 import { listPolicyModes, type PolicyDefaults } from './policy-modes.ts';
 import { type AcceptRule, NOT_INTERNET, type Ports, type ReachRule } from './policy-rules.ts';
 import { isIdle } from './service-mistakes.ts';
-import type { ServiceSpec } from './service-model.ts';
+import { copyVersion, type ServiceSpec, type TaskObject } from './service-model.ts';
 import type { Labels } from './swarm-model.ts';
 import { readSocketRights, withSocketRole } from './task-socket.ts';
 
@@ -126,6 +126,11 @@ function rankSocket(spec: ServiceSpec): number {
   return role === undefined ? 2 : Number(role !== 'viewer');
 }
 
+const SOCKET: Protection = {
+  names: ['shoal.docker-socket'],
+  isAsStrict: (spec, current) => rankSocket(spec) <= rankSocket(current),
+};
+
 const PROTECTIONS: readonly Protection[] = [
   { names: ['shoal.accept', 'shoal.reach', 'shoal.policy'], isAsStrict: isPolicyAsStrict },
   { names: ['shoal.allow-from', 'shoal.http.trusted-proxies'], isAsStrict: areClientsAsFew },
@@ -139,10 +144,7 @@ const PROTECTIONS: readonly Protection[] = [
       auth === undefined || labels['shoal.http.auth'] === auth,
   },
   { names: ['shoal.http.certificate'], isAsStrict: isAsEncrypted },
-  {
-    names: ['shoal.docker-socket'],
-    isAsStrict: (spec, current) => rankSocket(spec) <= rankSocket(current),
-  },
+  SOCKET,
 ];
 
 export const PROTECTION_LABELS = PROTECTIONS.flatMap(({ names }) => names);
@@ -170,9 +172,10 @@ export function keepProtections(
   previous: ServiceSpec,
   current: ServiceSpec,
   defaults: PolicyDefaults,
+  protections = PROTECTIONS,
 ): ServiceSpec {
   const present = effectiveLabels(current);
-  return PROTECTIONS.reduce((spec, { names, isAsStrict }) => {
+  return protections.reduce((spec, { names, isAsStrict }) => {
     if (isAsStrict(spec, current, defaults)) return spec;
     // A version without a port, for example, needs no allowlist.
     const whole = withValuesOf(spec, present, names);
@@ -182,4 +185,14 @@ export function keepProtections(
       candidates.find((one) => isAsStrict(one, current, defaults)) ?? candidates.at(-1) ?? spec
     );
   }, previous);
+}
+
+/**
+ * Returns the version for a replica that is rolled back alone. Its socket is the only protection that follows the task's
+ * labels. All others follow the service's.
+ */
+export function restoreVersion(task: TaskObject, current: ServiceSpec) {
+  const previous = { ...current, labels: task.serviceLabels, task: task.spec };
+  const { labels } = keepProtections(previous, current, { networks: [], swarm: {} }, [SOCKET]);
+  return { ...copyVersion(task), serviceLabels: labels };
 }

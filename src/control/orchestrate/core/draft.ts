@@ -1,6 +1,7 @@
 import type { ClusterWait, TaskHold } from '../../../model/clusters.ts';
 import { isPinned, type ServicePins } from '../../../model/pins.ts';
 import type { Predecessor } from '../../../model/readiness.ts';
+import { restoreVersion } from '../../../model/rollback-protections.ts';
 import {
   compareTaskStates,
   copyVersion,
@@ -375,7 +376,10 @@ export class Draft {
       ...(service.job && { jobIteration: service.job.iteration }),
       networks: [],
       ports: service.endpoint.ports,
-      ...(like && { ...copyVersion(like), keptAt: service.specVersion }),
+      ...(like && {
+        ...(skips ? restoreVersion(like, service.spec) : copyVersion(like)),
+        keptAt: service.specVersion,
+      }),
     };
     this.#set(undefined, created);
     return created;

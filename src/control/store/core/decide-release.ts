@@ -100,6 +100,12 @@ export function isRepeatedSpec(state: ReadonlyState, row: ServiceObject, spec: S
   return applies && isSameSpec(row.spec, spec);
 }
 
+/** Returns the last spec of a removed service that its stack's history has. */
+export const findLastSpec = (state: ReadonlyState, { name, labels }: ServiceSpec) =>
+  rowOf(state, labels[NAMESPACE_LABEL] ?? '')
+    .releases.flatMap(({ services }) => services)
+    .findLast(({ spec }) => spec.name === name)?.spec;
+
 export const isStackRollback = (state: ReadonlyState, command: SingleCommand) =>
   'turn' in command && checkDeployLock(state, command.turn).origin.kind === 'rollback';
 

@@ -23,7 +23,7 @@ import {
 import { checkCapacity, checkRoomForService } from './capacity.ts';
 import { checkHttp } from './decide-http.ts';
 import { respecifyJob, withdrawRun } from './decide-job.ts';
-import { isRepeatedSpec, isStackRollback } from './decide-release.ts';
+import { findLastSpec, isRepeatedSpec, isStackRollback } from './decide-release.ts';
 import {
   type CommandOf,
   change,
@@ -52,9 +52,11 @@ export function createService(
   state: ReadonlyState,
   command: CommandOf<'service_create'>,
 ): Decision {
-  const { id, spec, registryAuth, atMs } = command;
-  checkStoredSpec(spec);
-  checkNetworks(state, spec);
+  const { id, spec: wanted, registryAuth, atMs } = command;
+  checkStoredSpec(wanted);
+  checkNetworks(state, wanted);
+  const last = isStackRollback(state, command) ? findLastSpec(state, wanted) : undefined;
+  const spec = last ? withProtections(state, wanted, last) : wanted;
   checkAuth(registryAuth);
   checkCapacity(state, spec, undefined);
   const ports = allocatePorts(state, spec, undefined);
@@ -136,7 +138,7 @@ export function updateService(
   const row = serviceOf(state, id);
   const wanted = keepSchedule(row.spec, command.spec ?? previousOf(row, command.isForced));
   const isRollback = command.spec === undefined || isStackRollback(state, command);
-  const spec = isRollback ? withProtections(state, wanted, row) : wanted;
+  const spec = isRollback ? withProtections(state, wanted, row.spec) : wanted;
   checkCapacity(state, spec, row);
   const ports = allocatePorts(state, spec, row);
   if (command.spec !== undefined) checkChange(row, command.spec);
@@ -194,8 +196,8 @@ function previousOf(row: ServiceObject, isForced = false): ServiceSpec {
   );
 }
 
-function withProtections(state: ReadonlyState, restored: ServiceSpec, row: ServiceObject) {
-  return keepProtections(restored, row.spec, {
+function withProtections(state: ReadonlyState, restored: ServiceSpec, current: ServiceSpec) {
+  return keepProtections(restored, current, {
     networks: networksOf(restored).map(
       ({ target }) => state.row('network', target)?.spec.labels ?? {},
     ),
@@ -364,7 +366,7 @@ export function rollBackService(
   if (row?.previousSpec === undefined || row.specVersion !== specVersion || !updateStatus)
     return { id, changes: [] };
   try {
-    return restorePreviousSpec(state, row, withProtections(state, row.previousSpec, row), {
+    return restorePreviousSpec(state, row, withProtections(state, row.previousSpec, row.spec), {
       ...command,
       updateStatus,
     });

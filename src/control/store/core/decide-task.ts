@@ -1,4 +1,5 @@
 import { assert } from '../../../base/assert.ts';
+import { restoreVersion } from '../../../model/rollback-protections.ts';
 import {
   compareTaskStates,
   copyVersion,
@@ -70,7 +71,10 @@ export function createTask(
     ...(skips && { skips }),
     ...(standsInFor && { standsInFor }),
     ...(task.hasServed && { hasServed: task.hasServed }),
-    ...(source && { ...copyVersion(source), keptAt: service.specVersion }),
+    ...(source && {
+      ...(skips ? restoreVersion(source, service.spec) : copyVersion(source)),
+      keptAt: service.specVersion,
+    }),
   };
   if (!isAssigned(row)) return { id, changes: [change(state, 'task', id, row)] };
   if (isPinnedElsewhere(state, row, nodeId)) {

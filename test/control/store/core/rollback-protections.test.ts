@@ -23,7 +23,7 @@ function specOf(image: string, { labels, mounts = [SOCKET], isClosed }: Version)
   return serviceSpec('web', { ...ports, labels: { ...COMMON, ...labels }, task });
 }
 
-const KINDS = ['automatic', 'manual', 'stack'] as const;
+const KINDS = ['automatic', 'manual', 'stack', 'recreating'] as const;
 
 /** Returns the labels after a rollback from `current` to `previous`. */
 function rollBack(kind: string, previous: Version, current: Version, defaults: Labels = {}) {
@@ -49,7 +49,13 @@ function rollBack(kind: string, previous: Version, current: Version, defaults: L
     store.do({ kind: 'service_rollback', id, specVersion: row().specVersion, updateStatus });
   } else {
     const turn = { stack: 'shop', id: 'lock' };
-    const origin = kind === 'stack' ? ({ kind: 'rollback', to: 1 } as const) : undefined;
+    const spec = specOf('v1', previous);
+    if (kind === 'recreating') {
+      // The history ends with the stack's last service.
+      store.service('other', { labels: { [NAMESPACE_LABEL]: 'shop' } });
+      store.do({ kind: 'service_remove', id });
+    }
+    const origin = kind === 'deploy' ? undefined : ({ kind: 'rollback', to: 1 } as const);
     const { version } = store.row('stack', 'shop');
     store.do({
       kind: 'stack_turn',
@@ -58,7 +64,11 @@ function rollBack(kind: string, previous: Version, current: Version, defaults: L
       version,
       origin: origin ?? { kind: 'deploy' },
     });
-    store.do({ ...update(), spec: specOf('v1', previous), turn });
+    store.do(
+      kind === 'recreating'
+        ? { kind: 'service_create', id, spec, turn }
+        : { ...update(), spec, turn },
+    );
   }
   const { task, labels } = row().spec;
   const own = Object.entries(labels).filter(([name]) => !(name in COMMON));
@@ -157,4 +167,39 @@ for (const kind of KINDS)
 t.test('a deployment of the earlier file does loosen access', async (t) => {
   const current = { labels: prefixed({ accept: 'api' }) };
   t.strictSame(rollBack('deploy', { labels: {} }, current), { image: 'v1', labels: {} });
+});
+
+t.test('a replica that is rolled back alone keeps the stricter socket', async (t) => {
+  const restore = (previous: Labels, current: Labels, isRollback = true) => {
+    const store = new SeededStore();
+    const spec = (image: string, labels: Labels) => ({
+      labels: prefixed(labels),
+      task: { container: { image, mounts: [SOCKET] } },
+    });
+    const { id: serviceId } = store.service('web', spec('v1', previous));
+    const create = (id: string, more = {}) => {
+      const { specVersion } = store.row('service', serviceId);
+      const status = { state: 'pending', atMs: 0, message: '' } as const;
+      const task = {
+        id,
+        serviceId,
+        slot: 1,
+        specVersion,
+        desiredState: 'running',
+        status,
+        ...more,
+      };
+      store.do({ kind: 'task_create', task } as never);
+      return store.row('task', id);
+    };
+    create('old');
+    store.do(store.updateOf('web', spec('v2', current)));
+    const skips = isRollback ? { specVersion: 1, evidence: '' } : undefined;
+    const { spec: restored, serviceLabels } = create('again', { like: 'old', skips });
+    return [restored.container.image, serviceLabels['shoal.docker-socket']];
+  };
+  const viewer = { 'docker-socket': 'viewer' };
+  t.strictSame(restore({}, viewer), ['v1', 'viewer']);
+  t.strictSame(restore(viewer, {}), ['v1', 'viewer']);
+  t.strictSame(restore({}, viewer, false), ['v1', undefined], 'the update has not reached it');
 });
