@@ -4,6 +4,7 @@ import { lookup } from 'node:dns/promises';
 import { readdir, readFile } from 'node:fs/promises';
 import type { IncomingHttpHeaders } from 'node:http';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { rootCertificates } from 'node:tls';
 import ipaddr from 'ipaddr.js';
 import * as z from 'zod';
@@ -42,6 +43,7 @@ const CERTS_FOLDERS = ['/etc/docker/certs.d', '/etc/containers/certs.d'];
 const SYSTEM_ROOTS = ['/etc/ssl/certs/ca-certificates.crt', '/etc/pki/tls/certs/ca-bundle.crt'];
 /** A request through a proxy takes up to seven round trips, which may last 2 s each. */
 const TIMEOUT_MS = 20_000;
+const BACKOFF_WAIT_MS_MAX = 2_000;
 const REDIRECTS_MAX = 4;
 const ACCEPT = [
   'application/vnd.oci.image.index.v1+json',
@@ -206,7 +208,7 @@ export async function fetchDigest(order: RegistryOrder): Promise<string> {
 export async function probeImage(order: RegistryOrder, rereadsManifest: boolean): Promise<void> {
   assertSameRoute(order);
   await askEndpoints(order, async (registry) => {
-    registry.assertNoBackoff('GET');
+    await registry.obeyBackoff('GET');
     const digest = await registry.resolve();
     const isCached = registry.hasDocument(digest);
     const chain = await readChain(registry, `@${digest}`, order.platform);
@@ -343,9 +345,16 @@ class Registry {
     throw new RegistryError('unavailable', status, `its storage responds with status ${status}`);
   }
 
-  assertNoBackoff(method: 'GET' | 'HEAD'): void {
-    const backoff = this.#order.memory.findBackoff(this.#account, method, performance.now());
-    if (backoff !== undefined) throw refusedWith(backoff.status);
+  /** Waits for a backoff that is about to end, and otherwise repeats the refusal that started it. */
+  async obeyBackoff(method: 'GET' | 'HEAD'): Promise<void> {
+    const { memory, signal } = this.#order;
+    const latestMs = performance.now() + BACKOFF_WAIT_MS_MAX;
+    for (;;) {
+      const backoff = memory.findBackoff(this.#account, method, performance.now());
+      if (backoff === undefined) return;
+      if (backoff.untilMs > latestMs) throw refusedWith(backoff.status);
+      await delay(Math.max(1, backoff.untilMs - performance.now()), undefined, { signal });
+    }
   }
 
   /**
@@ -391,7 +400,7 @@ class Registry {
     transport: Transport<Result>,
     headers: Readonly<Record<string, string>> = {},
   ): Promise<Result & { readonly hasLeftOrigin: boolean }> {
-    this.assertNoBackoff(method);
+    await this.obeyBackoff(method);
     const { host, repository } = this.#endpoint;
     const send = () =>
       this.#send(new URL(`${this.#scheme}://${host}/v2/${repository}/${path}`), transport, {

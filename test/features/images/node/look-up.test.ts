@@ -172,6 +172,16 @@ t.test('a refusal pauses all requests of its account, except those that are free
   t.ok(await canPull(registries, IMAGE, encodeLogin(LOGIN)), 'a login has its own quota');
 });
 
+t.test('a request waits for a backoff that is about to end', async (t) => {
+  const { registry, registries } = await open(t);
+  Object.assign(registry, { outageStatus: 503, retryAfterSeconds: 1 });
+  const startMs = performance.now();
+  t.equal((await registries.lookUp(IMAGE, undefined)).failure, 'unavailable');
+  registry.outageStatus = undefined;
+  t.equal((await registries.lookUp(IMAGE, undefined)).failure, undefined);
+  t.ok(performance.now() - startMs >= 1000, 'it obeys Retry-After');
+});
+
 t.test('a probe finds a broken storage host', async (t) => {
   const site = await open(t);
   site.registry.isStorageBroken = true;
