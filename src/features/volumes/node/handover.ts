@@ -1,5 +1,5 @@
 /** A change of a pin names the copies on which the replica goes on, and marks those that it leaves as superseded. */
-import { conflict } from '../../../api/index.ts';
+import { conflict, unavailable } from '../../../api/index.ts';
 import type { Manager } from '../../../control/index.ts';
 import { type DataMark, toVersion } from '../../../model/data-identity.ts';
 import {
@@ -96,14 +96,18 @@ export class Handover {
     return { ...change, volumes };
   }
 
-  /** A pin without claims does not name the runtime, and its service may have been removed. */
+  /** A migrated claim may not name the runtime, and its service may have been removed. */
   async #findRuntime(name: string, nodeId: string): Promise<VolumeId['runtime']> {
-    const has = (runtime: VolumeId['runtime']) =>
-      this.#ask(nodeId, { name, runtime }, {}).then(
-        ({ exists }) => exists,
-        () => false,
+    const has = async (runtime: VolumeId['runtime']) =>
+      (await this.#ask(nodeId, { name, runtime }, {})).exists;
+    const [engine, host] = await Promise.allSettled([has('engine'), has('host')]);
+    if (engine.status === 'fulfilled' && engine.value) return 'engine';
+    // Every node has the host runtime, so only a silent one gives no response for it.
+    if (host.status === 'rejected')
+      throw unavailable(
+        `node ${nodeId} does not respond, so it is unknown which runtime has volume ${name}: try again when it does, or deploy the service first`,
       );
-    return !(await has('engine')) && (await has('host')) ? 'host' : 'engine';
+    return host.value ? 'host' : 'engine';
   }
 
   /** The user has agreed to a missing volume. If the node does not answer, a replica that has had data needs its volume to exist. */

@@ -58,3 +58,30 @@ t.test('marks a copy only when its node is ready', async (t) => {
   t.strictSame(await supersede({ new: 'ready' }), [], 'a removed node');
   t.strictSame(await supersede({ ...READY, new: 'down' }), [MARK]);
 });
+
+t.test("a removed service's runtime is what the node reports, and is never guessed", async (t) => {
+  const release = async (exists: Record<string, boolean>) => {
+    const changes: { volumes: { runtime: string }[] }[] = [];
+    const store = {
+      services: () => [],
+      pins: () => [],
+      pinsOf: () => ({
+        pins: [{ slot: 1, nodeId: 'old', data: ['data'], claims: [{ name: 'data' }] }],
+      }),
+      changePins: (chosen: typeof changes) => changes.push(...chosen),
+    };
+    const handover = new Handover(async (_, { runtime }) => {
+      if (!(runtime in exists)) throw new Error('no response');
+      return { exists: exists[runtime]! };
+    });
+    await handover.changePins(store as never, [{ service: 'db', slot: 1, nodeId: 'new' } as never]);
+    return changes[0]?.volumes[0]?.runtime;
+  };
+  t.equal(await release({ engine: true, host: true }), 'engine');
+  t.equal(await release({ engine: false, host: true }), 'host');
+  t.equal(await release({ host: true }), 'host', 'a node without an engine');
+  await t.rejects(release({}), {
+    code: 'API_UNAVAILABLE',
+    message: /which runtime has volume data/,
+  });
+});
