@@ -1,6 +1,12 @@
 import pMap from 'p-map';
 import { requestJson, type Upstream, type UpstreamRequest } from '../../../api/io/upstream.ts';
-import { ApiError, apiNotFound, badRequest, conflict } from '../../../api/wire/errors.ts';
+import {
+  ApiError,
+  apiNotFound,
+  badRequest,
+  conflict,
+  unavailable,
+} from '../../../api/wire/errors.ts';
 import {
   asList,
   asNumber,
@@ -130,21 +136,29 @@ export class ClassicCluster {
   }
 
   /**
-   * Sends a request to all reachable nodes. Nodes that fail to respond are omitted.
+   * Sends a request to all healthy nodes. A list omits those that fail to respond.
    *
    * @param only Name of a node, to send the request to this one alone.
+   * @throws ApiError API_UNAVAILABLE if it is unknown whether a node has made a change.
    */
   async requestAll(
     request: UpstreamRequest,
     timeoutMs = ANSWER_MS_MAX,
     only?: string,
   ): Promise<NodeAnswer[]> {
-    const reachable = this.members().filter(
-      ({ problem, name }) => problem === undefined && (only === undefined || only === name),
+    const wanted = this.members().filter(({ name, problem }) =>
+      only === undefined ? problem === undefined : only === name,
     );
-    const asked = await askNodes(reachable, ({ id }) =>
-      this.request(id, { ...request, timeoutMs }).catch(() => undefined),
+    const asked = await askNodes(wanted, async ({ id, problem }) =>
+      problem === undefined
+        ? await this.request(id, { ...request, timeoutMs }).catch(() => undefined)
+        : undefined,
     );
+    const silent = asked.filter(({ answer }) => (answer?.status ?? 503) === 503);
+    if (silent.length > 0 && (request.method ?? 'GET') !== 'GET')
+      throw unavailable(
+        `the request is incomplete, because the engine of ${silent.map(({ node }) => node.name).join(', ')} does not respond: try again`,
+      );
     return asked.flatMap(({ node, answer }) =>
       answer === undefined ? [] : { origin: node, ...answer },
     );

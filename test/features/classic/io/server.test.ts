@@ -269,6 +269,18 @@ t.test('lists containers of an unreachable node and places none on it', async (t
   });
 });
 
+t.test('a change that misses a node is no success, and no "not found"', async (t) => {
+  const { engines, problems, call } = await cluster(t);
+  const missed = { status: 503, json: { message: /engine of node2 does not respond/ } };
+  engines[1].isUnreachable = true;
+  for (const path of ['/volumes/data', '/images/app:1'])
+    t.match(await call('DELETE', path), missed);
+  t.match(await call('POST', '/volumes/prune'), missed);
+  problems.set('node2', 'gone');
+  t.match(await call('DELETE', '/volumes/node2/data'), missed);
+  t.match(await call('DELETE', '/volumes/data'), { status: 404 }, 'an Unhealthy node is left out');
+});
+
 t.test('docker-compose may reuse the name of a stateless replica on a lost node', async (t) => {
   const replica = { 'com.docker.compose.container-number': '2' };
   for (const [what, Labels, Mounts, problem, status] of [
