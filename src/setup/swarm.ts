@@ -10,7 +10,7 @@ import {
   SOCKET_DEFAULT,
 } from '../cli/client/address.ts';
 import { AgentClient } from '../cli/client/agent-client.ts';
-import type { NodeJson } from '../cli/client/docker-json.ts';
+import { type NodeJson, SWARM_NETWORKS } from '../cli/client/docker-json.ts';
 import {
   changeKnownSwarms,
   enterSwarm,
@@ -77,7 +77,7 @@ export class Swarm {
     const isNew =
       nodes.every(({ ID, Spec }) => ID === hosts[0]?.nodeId && !Spec.Labels?.[SSH_LABEL]) &&
       (await this.client.get('/services')).length === 0 &&
-      (await this.client.get('/networks')).every((one) => one.Scope !== 'swarm' || one.Ingress);
+      (await this.client.get(SWARM_NETWORKS)).every((one) => one.Ingress);
     if (isNew) return 'new';
     return hosts.every(({ nodeId }) => nodes.some(({ ID }) => ID === nodeId)) ? 'kept' : 'plain';
   }

@@ -569,12 +569,20 @@ t.test("answers with the swarm's part while the engine is away", async (t) => {
     });
     for (const path of [
       '/version',
-      '/networks',
+      ...[
+        { scope: ['swarm'] },
+        { driver: ['overlay'] },
+        { label: ['com.docker.stack.namespace=a'] },
+      ].map((filters) => `/networks?filters=${encodeURIComponent(JSON.stringify(filters))}`),
       '/networks/o',
       '/events?until=1',
       '/containers/web.1.abc/json',
     ])
       t.equal((await ask('GET', `/v1.41${path}`)).status, 200, path);
+    t.match(await ask('GET', '/networks'), {
+      status: 503,
+      body: { message: /the container engine/ },
+    });
     t.equal((await ask('POST', '/networks/prune')).status, 503);
     t.equal((await ask('GET', '/networks/o')).status, 200, 'nothing is pruned');
     t.equal((await ask('GET', '/networks/unknown')).status, 503, 'the engine may have it');

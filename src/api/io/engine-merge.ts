@@ -3,9 +3,10 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorCode } from '../../base/error.ts';
 import { parseJson } from '../../base/json.ts';
-import { PREDEFINED_NETWORKS } from '../../model/service-model.ts';
+import { NAMESPACE_LABEL, PREDEFINED_NETWORKS } from '../../model/service-model.ts';
+import { parseFilters } from '../core/filters.ts';
 import { infoForVersion } from '../core/info-versions.ts';
-import { isSelectedForPrune } from '../core/selection.ts';
+import { isSelectedForPrune, NETWORK_FILTERS } from '../core/selection.ts';
 import { newerApiVersion } from '../core/version.ts';
 import {
   HIDDEN_SANDBOX_LABEL,
@@ -80,12 +81,14 @@ const mergesOf = ({ apiVersion, hasOverlay, forward }: MergeOptions): Record<str
       await optionalJson(engine, { path: '/version' }),
       (own, theirs) => mergedVersion(own, theirs, apiVersion(), oldestVersion(theirs)),
     ),
-  'GET /networks': async (route, call, engine) =>
-    merged(
-      await route.handle(call),
-      await optionalJson(engine, { path: call.url }),
-      (own, theirs) => [...asList(own), ...localNetworks(theirs)],
-    ),
+  'GET /networks': async (route, call, engine) => {
+    const reply = await route.handle(call);
+    const read = mayListLocal(call) ? requireJson : optionalJson;
+    return merged(reply, await read(engine, { path: call.url }), (own, theirs) => [
+      ...asList(own),
+      ...localNetworks(theirs),
+    ]);
+  },
   'GET /networks/:id': (route, call, engine) =>
     call.query.get('scope') === 'swarm'
       ? route.handle(call)
@@ -148,10 +151,18 @@ const isOfSwarm = (network: unknown) => asObject(network)['Scope'] === 'swarm';
 /** @param list The engine's answer to `GET /networks`. */
 const localNetworks = (list: unknown) => asList(list).filter((one) => !isOfSwarm(one));
 
+/** A stack's networks belong to the swarm, so a node whose engine is down can still deploy and remove stacks. */
+function mayListLocal({ query }: Call): boolean {
+  const filters = parseFilters(query.get('filters'), NETWORK_FILTERS);
+  const isOnly = (key: string, value: string) => filters.get(key)?.every((one) => one === value);
+  const isOfStack = filters.get('label')?.some((one) => one.split('=')[0] === NAMESPACE_LABEL);
+  return !(isOnly('scope', 'swarm') || isOnly('driver', 'overlay') || isOfStack);
+}
+
 const engineFailure = (what: string) =>
   new ApiError(
     { code: 'API_UNAVAILABLE' },
-    `the container engine ${what}, so its networks are unknown: check the engine, and try again`,
+    `the container engine ${what}, so its networks are unknown: check the engine, or list only the swarm's with --filter scope=swarm`,
   );
 
 /** @throws ApiError API_UNAVAILABLE */

@@ -185,6 +185,9 @@ export function withContainer(spec: Json, container: Json, template: Json = {}):
 type List<Path extends string, Item> = Record<Path | `${Path}?${string}`, readonly Item[]>;
 type Collection<Path extends string, Item> = List<Path, Item> & Record<`${Path}/${string}`, Item>;
 
+/** Unlike the whole list, this does not depend on the engine. */
+export const SWARM_NETWORKS = '/networks?filters=%7B%22scope%22%3A%5B%22swarm%22%5D%7D';
+
 /** The answer to GET, by path. */
 export type ApiResources = Collection<'/nodes', NodeJson> &
   Collection<'/services', ServiceJson> &

@@ -3,6 +3,7 @@ import { hostname } from 'node:os';
 import { errorCode } from '../../base/error.ts';
 import { printable, printableJson } from '../../base/printable.ts';
 import { AgentClient, isForbidden } from '../../cli/client/agent-client.ts';
+import { SWARM_NETWORKS } from '../../cli/client/docker-json.ts';
 import { CliError } from '../../cli/error.ts';
 import { paint } from '../../cli/terminal/lines.ts';
 import { askNodes } from '../../model/io/ask-nodes.ts';
@@ -51,7 +52,7 @@ const NODE_PARTS: readonly Part[] = [
 const SWARM_PARTS: readonly Part[] = [
   ['nodes.json', '/nodes', asObjects],
   ['services.json', '/services?status=true', asObjects],
-  ['networks.json', '/networks?filters={"scope":["swarm"]}', asObjects],
+  ['networks.json', SWARM_NETWORKS, asObjects],
   ['history.json', '/shoal/v1/history?limit=2000', asJson(redactHistory)],
   ['tasks.json', '/tasks', asObjects],
   ['secrets.json', '/secrets', asObjects],

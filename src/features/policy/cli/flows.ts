@@ -4,6 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { nearestWord } from '../../../base/nearest-word.ts';
 import { printable, printableJson } from '../../../base/printable.ts';
 import type { AgentClient } from '../../../cli/client/agent-client.ts';
+import { SWARM_NETWORKS } from '../../../cli/client/docker-json.ts';
 import { assertComplete, CliError, usage } from '../../../cli/error.ts';
 import { parseDurationFlag, type SocketFlags } from '../../../cli/flags.ts';
 import { layOutTable, printJson } from '../../../cli/output.ts';
@@ -112,7 +113,7 @@ async function checkNames(
 ): Promise<void> {
   const [services, networks] = await Promise.all([
     client.get('/services'),
-    client.get('/networks'),
+    client.get(SWARM_NETWORKS),
   ]);
   const check = (kind: string, name: string | undefined, names: string[], ids: string[] = []) => {
     if (name === undefined || names.includes(name) || ids.includes(name)) return;

@@ -3,6 +3,7 @@ import { groupBy } from '../../../base/collections.ts';
 import { compareNames } from '../../../base/compare-names.ts';
 import { nearestWord } from '../../../base/nearest-word.ts';
 import { printable } from '../../../base/printable.ts';
+import { SWARM_NETWORKS } from '../../../cli/client/docker-json.ts';
 import type { ShoalCommand } from '../../../cli/command-tree.ts';
 import { Budget } from '../../../cli/compose/budget.ts';
 import { isTree } from '../../../cli/compose/merge.ts';
@@ -149,7 +150,7 @@ async function suggest(flags: SuggestFlags): Promise<void> {
   const client = createAgentClient(flags);
   const [services, networks, swarm] = await Promise.all([
     client.get('/services'),
-    client.get('/networks'),
+    client.get(SWARM_NETWORKS),
     client.get('/swarm'),
   ]);
   const names = new Map<string, string>(networks.map(({ Id, Name }) => [Id, Name]));
