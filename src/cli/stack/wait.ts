@@ -251,6 +251,9 @@ function measureStart(tasks: readonly TaskJson[]): UnmetDependency['progress'] {
   return tasks.some(hasStarted) ? 'started' : 'pending';
 }
 
+const hasRestartLimit = ({ Spec: { TaskTemplate } }: ServiceJson) =>
+  TaskTemplate.RestartPolicy?.Condition === 'none' || !!TaskTemplate.RestartPolicy?.MaxAttempts;
+
 /** The service, the state of its update, and the tasks of its current spec and job run. */
 async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
   // Read the tasks first: the status of an update is written before its first task runs.
@@ -265,6 +268,14 @@ async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
     throw specError(
       '',
       `${name} did not complete${lastError([failure])}: see 'shoal service logs ${name}'; the next deployment runs it again`,
+    );
+  // During an update, its failure action decides.
+  const mayBeLost = phase === 'open' && !progress.isUpdating && hasRestartLimit(service);
+  const lost = mayBeLost && progress.failed.length > 0 && (await findFinalFailure(api, service));
+  if (lost && progress.failed.some(({ ID }) => ID === lost.ID))
+    throw specError(
+      '',
+      `${name} failed${lastError([lost])}: its restart policy allows no further attempt; see 'shoal service logs ${name}'`,
     );
   if (phase === 'awaits-agent') throw specError('', `${name}${quoteHold(service)}`);
   if (phase === 'rolled-back' || phase === 'paused') {

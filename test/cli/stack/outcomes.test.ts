@@ -160,3 +160,18 @@ t.test('the monitor period of an update is not repeated after it', async (t) => 
   ] as const;
   t.equal((await wait('stack', [updating, updating, updating, completed], 5000)).error, undefined);
 });
+
+t.test('service: a task that is not restarted ends the wait', async (t) => {
+  const failed = {
+    ...task('n1', 'failed', 'shutdown'),
+    Status: { State: 'failed', Err: 'exit 3' },
+  };
+  const run = async (RestartPolicy: object) => {
+    const TaskTemplate = { ContainerSpec: { Image: 'app:2' }, RestartPolicy };
+    const service = { Spec: { Name: 'web', Mode: { Global: {} }, TaskTemplate } };
+    return (await wait('service', [{ service, tasks: [failed] }], 0)).error;
+  };
+  for (const policy of [{ Condition: 'none' }, { Condition: 'any', MaxAttempts: 2 }])
+    t.match(await run(policy), /^web failed.*exit 3.*no further attempt/);
+  t.match(await run({ Condition: 'any' }), /^timeout/);
+});
