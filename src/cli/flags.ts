@@ -35,9 +35,17 @@ type Flag = readonly [flags: string, description: string, more?: typeof collect 
 export const repeatable = <Flags extends string>(flags: Flags, description: string) =>
   [flags, `${description}; repeatable`, collect] as const;
 
+/** A flag that takes one value is refused if it has two. */
 export function addOptions<One extends Command>(command: One, table: readonly Flag[]): One {
   for (const [flags, description, more] of table)
     if (typeof more === 'function') command.option(flags, description, more);
+    else if (more === undefined && flags.endsWith('>'))
+      command.option(flags, description, (value: string, earlier?: string) => {
+        uniqueEntries(
+          [earlier ?? value, value].map((one) => [/--\S+/.exec(flags)?.[0] ?? '', one]),
+        );
+        return value;
+      });
     else command.option(flags, description, more);
   return command;
 }
@@ -72,7 +80,7 @@ export function uniqueEntries(
     const first = values.getOrInsert(key, value);
     if (first !== value)
       throw usage(
-        `${key} is given twice, as '${first}' and '${value}': give it once; a list has commas between its items`,
+        `${key} is given twice, as '${first}' and '${value}': give it once${key.startsWith('--') ? '' : '; a list has commas between its items'}`,
       );
   }
   return Object.fromEntries(values);

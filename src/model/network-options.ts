@@ -18,6 +18,7 @@ const EXAMINED_MAX = 16;
 
 /** Compose files that also run on a bridge have these options, which Docker's overlays ignore too. */
 const OPTION_PREFIX = 'com.docker.network.';
+const ENDPOINT_PREFIX = `${OPTION_PREFIX}endpoint.`;
 const BRIDGE_PREFIX = `${OPTION_PREFIX}bridge.`;
 
 /** The options of a bridge that restrict it, each with the values that do not, and with what restricts an overlay. */
@@ -29,6 +30,10 @@ const BRIDGE_RESTRICTIONS = new Map<string, readonly [RegExp, string]>([
     [/^(?:0\.0\.0\.0|::)$/, 'set the label shoal.bind on its services'],
   ],
 ]);
+
+interface Attachment {
+  readonly driverOptions?: Labels;
+}
 
 const lastPart = (key: string) => key.slice(key.lastIndexOf('.') + 1);
 
@@ -79,6 +84,23 @@ export function optionRefusal(options: Labels, stored: Labels = {}): string | un
       .filter((key) => stored[key] !== options[key] && !isHarmless(key, options[key] ?? ''))
       .map((key) => ({ describe: () => describeOption(key) })),
   );
+}
+
+/**
+ * Returns why the driver options of a service's attachments are refused. Overlays read none of them, and Docker's own
+ * pass with a warning.
+ */
+export function attachmentOptionRefusal(
+  attachments: readonly Attachment[] = [],
+  stored: readonly Attachment[] = [],
+): string | undefined {
+  const listKeys = (all: readonly Attachment[]) =>
+    new Set(all.flatMap(({ driverOptions = {} }) => Object.keys(driverOptions)));
+  const added = listKeys(attachments).difference(listKeys(stored));
+  const key = added.values().find((one) => !one.startsWith(ENDPOINT_PREFIX));
+  if (key === undefined) return undefined;
+  const meant = findMeantOption(key);
+  return `option ${quote(key)} has no effect on a service's attachment: ${meant ? `set ${meant} on the network itself` : 'omit it'}`;
 }
 
 /** Returns why the options of another driver cannot simply be dropped: one of them would protect the network. */

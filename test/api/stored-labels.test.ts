@@ -31,3 +31,20 @@ t.test('a scheduled job repeats no task unless it has a restart policy', async (
   t.strictSame(restartOf({ ...scheduled, task: { ...scheduled.task, restart } }), restart);
   t.equal(restartOf(specOf({})), undefined);
 });
+
+t.test("an attachment's option is refused, unless it is Docker's or stored already", async (t) => {
+  const attached = (key: string): ServiceSpec => ({
+    ...specOf({}),
+    task: {
+      container: { image: 'host' },
+      networks: [{ target: 'n' as never, driverOptions: { [key]: '' } }],
+    },
+  });
+  t.throws(() => checkServiceSpec(attached('encrypted')), /set encrypted on the network itself/);
+  t.throws(
+    () => checkServiceSpec(attached('foo'), attached('bar')),
+    /foo has no effect.*omit it/,
+  );
+  t.doesNotThrow(() => checkServiceSpec(attached('foo'), attached('foo')));
+  t.doesNotThrow(() => checkServiceSpec(attached('com.docker.network.endpoint.sysctls')));
+});

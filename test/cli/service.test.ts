@@ -1,8 +1,10 @@
 import { pipeline } from 'node:stream/promises';
+import { Command } from 'commander';
 import t from 'tap';
 import type { Json } from '../../src/cli/client/docker-json.ts';
 import { CliError } from '../../src/cli/error.ts';
-import type { ServiceFlags, UpdateFlags } from '../../src/cli/service/flags.ts';
+import { addOptions } from '../../src/cli/flags.ts';
+import { CREATE_FLAGS, type ServiceFlags, type UpdateFlags } from '../../src/cli/service/flags.ts';
 import { LogDemultiplexer, splitDetails } from '../../src/cli/service/logs.ts';
 import { serviceSpec } from '../../src/cli/service/spec.ts';
 import { isSame, removalWarnings, updatedSpec } from '../../src/cli/service/update.ts';
@@ -356,4 +358,23 @@ t.test('splits log details from the line', async (t) => {
     splitDetails(`2026-01-01T00:00:00Z ${text}`, true).line,
     '2026-01-01T00:00:00Z hello world\n',
   );
+});
+
+t.test('a variable or a flag with two values is refused', async (t) => {
+  t.throws(() => created({ env: ['A=1', 'A=2'] }), /A is given twice/);
+  t.doesNotThrow(() => created({ env: ['A=1', 'A=1'] }));
+  const parse = (...words: string[]) =>
+    addOptions(new Command(), CREATE_FLAGS).parse(words, { from: 'user' }).opts();
+  t.throws(() => parse('-u', 'nobody', '--user', 'root'), /--user is given twice/);
+  t.match(parse('-u', 'ann', '-u', 'ann'), { user: 'ann' });
+});
+
+t.test("reads a volume's labels, and a bind mount's recursion", async (t) => {
+  t.match(mountOf('target=/d,volume-label=a=1,volume-label=b'), {
+    VolumeOptions: { Labels: { a: '1', b: '' } },
+  });
+  const bind = (value: string) => mountOf(`type=bind,src=/a,dst=/b,bind-recursive=${value}`);
+  t.strictSame(bind('disabled')['BindOptions'], { NonRecursive: true });
+  t.equal(bind('enabled')['BindOptions'], undefined);
+  t.throws(() => bind('no'), /bind-recursive must be enabled/);
 });

@@ -4,6 +4,7 @@ import { NO_CLUSTER_VOLUMES } from '../../model/cluster-volumes.ts';
 import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../model/constraint.ts';
 import { bindWarnings, labelCaveats } from '../../model/label-problems.ts';
 import { DATA_GRACE_MS, GRACE_MS } from '../../model/lasting-data.ts';
+import { attachmentOptionRefusal } from '../../model/network-options.ts';
 import { placementWarnings } from '../../model/placement-mistakes.ts';
 import { firstDelayMs } from '../../model/restart-delay.ts';
 import { serviceLabelRefusal } from '../../model/service-mistakes.ts';
@@ -87,8 +88,13 @@ export function checkServiceSpec(
   released: readonly ServiceSpec[] = [],
 ): void {
   const { task, update, rollback } = spec;
+  const known = released.concat(stored ?? []);
   const problem =
-    serviceLabelRefusal(spec, released.concat(stored ?? [])) ??
+    serviceLabelRefusal(spec, known) ??
+    attachmentOptionRefusal(
+      task.networks,
+      known.flatMap((one) => one.task.networks ?? []),
+    ) ??
     mountRefusal('cluster', NO_CLUSTER_VOLUMES, spec, stored);
   if (problem !== undefined) throw controlRefusal('InvalidArgument', problem);
   const texts = task.placement?.constraints ?? [];

@@ -51,3 +51,11 @@ export function convertFileReference(
   const Name = target ?? (kind === 'secret' ? source : `/${source}`);
   return { File: { Name, UID: uid, GID: gid, Mode: mode }, [BLOB_NAMES[`${kind}s`].name]: name };
 }
+
+/** The `BindOptions` for each way to treat the mounts below a bind mount. */
+export const RECURSION = {
+  enabled: {},
+  disabled: { NonRecursive: true },
+  writable: { ReadOnlyNonRecursive: true },
+  readonly: { ReadOnlyForceRecursive: true },
+} as const;

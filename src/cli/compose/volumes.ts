@@ -10,7 +10,7 @@ import { mountPointOf } from './merge.ts';
 import type { ComposeFile, ComposeVolume } from './model.ts';
 import { type ConvertContext, labelsOf, nameInSwarm, stackLabels } from './names.ts';
 import { resolveIn } from './read-text.ts';
-import { fieldsIfAny } from './spec-parts.ts';
+import { fieldsIfAny, RECURSION } from './spec-parts.ts';
 import { parseBytes } from './units.ts';
 
 interface VolumeContext extends ConvertContext {
@@ -30,12 +30,6 @@ const OPEN_DEVICES =
   /^\/dev\/(null|zero|full|u?random|tty|console|ptmx|pts|shm|mqueue|hugepages|log|fd|std(in|out|err))(\/|$)/;
 /** Options of Docker Desktop's file sharing, which mean nothing on Linux. */
 const CONSISTENCIES: ReadonlySet<string> = new Set(['cached', 'delegated', 'consistent']);
-const RECURSION = {
-  enabled: {},
-  disabled: { NonRecursive: true },
-  writable: { ReadOnlyNonRecursive: true },
-  readonly: { ReadOnlyForceRecursive: true },
-} as const;
 
 type LongVolume = Exclude<ComposeVolume, string>;
 

@@ -1,11 +1,12 @@
 import { withoutUndefined } from '../../base/collections.ts';
+import { listChoices } from '../../base/list-some.ts';
 import { nearestWord } from '../../base/nearest-word.ts';
 import { splitPair } from '../../base/split-pair.ts';
 import type { Json } from '../client/docker-json.ts';
 import { readRawEnvFile } from '../compose/env-file.ts';
 import { aboutKey } from '../compose/locations.ts';
 import { convertPort, type PortJson } from '../compose/ports.ts';
-import { convertFileReference, fieldsIfAny } from '../compose/spec-parts.ts';
+import { convertFileReference, fieldsIfAny, RECURSION } from '../compose/spec-parts.ts';
 import { parseBytes } from '../compose/units.ts';
 import { specError } from '../error.ts';
 import { mappingOf, uniqueEntries } from '../flags.ts';
@@ -63,9 +64,11 @@ const MOUNT_FIELDS = [
   'readonly',
   'ro',
   'bind-propagation',
+  'bind-recursive',
   'volume-nocopy',
   'volume-driver',
   'volume-opt',
+  'volume-label',
   'volume-subpath',
   'consistency',
   'tmpfs-size',
@@ -92,15 +95,23 @@ export function mountOf(value: string): Json {
     Mode: mode === undefined ? undefined : Number.parseInt(mode, 8),
   });
   const { 'bind-propagation': propagation, 'volume-driver': driver } = fields;
-  const options = parseFields(value, where).flatMap(([key, text]) =>
-    key === 'volume-opt' ? text : [],
-  );
+  const collect = (field: string) => {
+    const texts = parseFields(value, where).flatMap(([key, text]) => (key === field ? text : []));
+    return texts.length > 0 ? mappingOf(texts) : undefined;
+  };
+  const { 'bind-recursive': recursion = 'enabled' } = fields;
+  if (!Object.hasOwn(RECURSION, recursion))
+    throw specError(
+      where,
+      `bind-recursive must be ${listChoices(Object.keys(RECURSION))}, not '${recursion}'`,
+    );
   const volume = fieldsIfAny({
     NoCopy: isOn('volume-nocopy'),
+    Labels: collect('volume-label'),
     Subpath: fields['volume-subpath'],
     DriverConfig: fieldsIfAny({
       Name: driver,
-      Options: options.length > 0 ? mappingOf(options) : undefined,
+      Options: collect('volume-opt'),
     }),
   });
   return withoutUndefined({
@@ -109,7 +120,10 @@ export function mountOf(value: string): Json {
     Target: target,
     ReadOnly: isOn('readonly'),
     Consistency: fields.consistency?.toLowerCase(),
-    BindOptions: fieldsIfAny({ Propagation: propagation }),
+    BindOptions: fieldsIfAny({
+      Propagation: propagation,
+      ...RECURSION[recursion as keyof typeof RECURSION],
+    }),
     VolumeOptions: volume ?? (fields['volume-nocopy'] === undefined ? undefined : {}),
     TmpfsOptions: tmpfs,
   });
@@ -136,6 +150,8 @@ export function parseEnvironment(
     const read = () => readRawEnvFile({ path, required: true }, (name) => process.env[name]);
     return Array.from(aboutKey('--env-file', read), ([name, value]) => `${name}=${value}`);
   });
+  // A flag may override a file, but not another flag.
+  mappingOf(values.filter((one) => one.includes('=')));
   return [...fromFiles, ...values].flatMap((one) => {
     if (one.includes('=')) return [one];
     return Object.hasOwn(process.env, one) ? [`${one}=${process.env[one]}`] : [];
@@ -215,7 +231,7 @@ const FIELD_ALIASES = new Map([
 /** Returns the fields that have one value, under their full names. */
 function readFields<Key extends string>(text: string, where: string, known: readonly Key[]) {
   const entries = parseFields(text, where, known)
-    .filter(([key]) => key !== 'volume-opt')
+    .filter(([key]) => key !== 'volume-opt' && key !== 'volume-label')
     .map(([key, value]) => [FIELD_ALIASES.get(key) ?? key, value] as const);
   return uniqueEntries(entries) as Partial<Record<Key, string>>;
 }

@@ -120,7 +120,8 @@ export const CHANGES = {
   },
   site_files_are_used: {
     release: '0.10.0',
-    ifYou: "keep other files or spare variables in a site's directory",
+    ifYou:
+      "keep other files or spare variables in a site's directory, or a `.env` beside those directories",
     remedy:
       "Move them out, and check the fleet with `--dry-run`. A site's file now [overlays the project's](docs/reference/fleets.md#values-for-each-site), so `env_file: .env` also gets the site's variables. Whatever nothing uses is an error.",
   },
@@ -292,7 +293,7 @@ export const CHANGES = {
   options_are_refused: {
     release: '0.10.0',
     ifYou:
-      'use an unknown network option or mount flag, give a label, option or mount field two values, or have a file that adds a policy, `internal` or `encrypted` to an existing network',
+      'use an unknown network option or mount flag, give a label, option, mount field, `--env` or flag of a service two values, restrict a `bridge` network by its options, or have a file that adds a policy, `internal` or `encrypted` to an existing network',
     remedy:
       'Correct or remove it, or give the network a new name. Each is now an error, instead of being ignored.',
   },
@@ -371,10 +372,16 @@ export const CHANGES = {
     remedy:
       'Add `|| true` if a [partial result](docs/reference/cli.md#exit-codes) is enough: the output is the same, but the exit code is 1. It is also 1 when a restore could not set an owner or attribute, and when `port-forward` is interrupted with connections open.',
   },
+  networks_need_the_engine: {
+    release: '0.10.0',
+    ifYou: "list networks from a script while the node's engine is down",
+    remedy:
+      "Add `--filter scope=swarm`. The whole list now fails, instead of omitting the engine's networks.",
+  },
   unserved_ports: {
     release: '0.10.0',
     ifYou:
-      'deploy a service while another program or host still has its published port or floating address',
+      'deploy a service while another program or host still has its published port or floating address, while its program listens only on loopback, or with a new allowlist while a node is disconnected',
     remedy:
       'Add `--detach`, or free it first. A command that waits now fails if no node serves the port, and `service create` also waits for its hostnames.',
   },
