@@ -46,7 +46,11 @@ import {
 import { discardStream } from '../transport/channel.ts';
 import type { TlsCredentials } from '../transport/connect.ts';
 import { Listener } from '../transport/listener.ts';
-import { formatMemberContext, parseMemberContext } from '../wire/member-context.ts';
+import {
+  formatMemberContext,
+  type MemberContext,
+  parseMemberContext,
+} from '../wire/member-context.ts';
 import type { ControlAddress } from '../wire/model.ts';
 import { ALPN_CA, ALPN_DISPATCH, ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../wire/protocol.ts';
 import { JOIN_CATCH_UP_MS_MAX, joinCancelled, requestJoin } from './join-request.ts';
@@ -166,6 +170,7 @@ export class ManagerGroup {
   readonly #failedDials = new Map<NodeId, number>();
   /** The address of each manager at the last raft connection, until a dial fails. */
   readonly #dialledAt = new Map<NodeId, ControlAddress>();
+  readonly #contexts = new WeakMap<Member, MemberContext | undefined>();
   #movedTo: string | undefined;
   /** Parsed last. */
   #ca: { readonly stored: unknown; readonly state: CaState } | undefined;
@@ -411,9 +416,15 @@ export class ManagerGroup {
   leaderHint(): LeaderHint | undefined {
     const { leader, members } = this.replica.current;
     const member = members.find(({ id }) => id === leader);
-    const context = member && parseMemberContext(member.context);
+    if (member === undefined) return undefined;
+    // Every forwarded request asks for this.
+    const context = this.#contexts.getOrInsertComputed(member, () =>
+      parseMemberContext(member.context),
+    );
     if (context === undefined) return undefined;
-    const [address] = this.addressesOf(context.nodeId, context.address);
+    const stored = this.replica.state.row('node', context.nodeId)?.manager?.address;
+    const address =
+      parseHostPort(stored ?? '') ?? this.addressesOf(context.nodeId, context.address)[0];
     return address && { nodeId: context.nodeId, address };
   }
 

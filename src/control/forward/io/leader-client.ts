@@ -142,7 +142,8 @@ export class LeaderClient {
     let reason: string | undefined;
     let hinted: LeaderLocation | undefined;
     for (let attempt = 0; ; attempt++) {
-      const leader: LeaderLocation | undefined = hinted ?? (await this.#waitForLeader(endsAtMs));
+      const leader: LeaderLocation | undefined =
+        hinted ?? this.#config.leader() ?? (await this.#waitForLeader(endsAtMs));
       const leftMs = endsAtMs - performance.now();
       if (leader === undefined || leftMs <= 0 || this.#closing.signal.aborted)
         throw unknown ? outcomeUnknown() : noQuorum(reason);
