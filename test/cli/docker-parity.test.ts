@@ -547,7 +547,7 @@ t.test('says on stderr that an answer is stale', async (t) => {
   t.equal((await shoal('node ls')).stderr, '');
   backend.freshness = { staleMs: 89_500 };
   const warning =
-    "warning: this information may be out of date: this manager has had no quorum for 1m30s: see 'shoal status'\n";
+    "warning: this information may be out of date: no quorum has confirmed it for 1m30s: see 'shoal status'\n";
   for (const line of [
     ...['node', 'service', 'network', 'stack', 'secret', 'config'].map((kind) => `${kind} ls`),
     ...['node ls --json', 'service ls -q', 'service ps web', 'node ps', 'service inspect web'],

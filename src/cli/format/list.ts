@@ -68,7 +68,7 @@ export function warnIfStale({ staleMs }: AgentClient): void {
   if (staleMs === undefined) return;
   const age = formatGoDuration(Math.ceil(staleMs / 1000) * 1e9);
   warn(
-    `this information may be out of date: this manager has had no quorum for ${age}: see 'shoal status'`,
+    `this information may be out of date: no quorum has confirmed it for ${age}: see 'shoal status'`,
     'limited_view',
   );
 }

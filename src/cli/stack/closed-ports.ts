@@ -18,7 +18,6 @@ const SETTLE_MS = 10_000;
 /** Some images initialize their data with a temporary server on the loopback address. */
 const LOOPBACK_MS = 60_000;
 const NAMES_MAX = 5;
-const ACCESS_LABELS = ['shoal.allow-from', 'shoal.bind'];
 
 /**
  * Warns of a port that only some nodes have opened.
@@ -73,11 +72,8 @@ function listUnrestricted(
   services: readonly ServiceJson[],
   state: 'disconnected' | 'down',
 ): string[] {
-  const names = services.flatMap(({ Spec, PreviousSpec, Endpoint }) => {
-    const { Name, Labels = {} } = Spec;
-    const isRestricted = ACCESS_LABELS.some(
-      (name) => name in Labels && Labels[name] !== PreviousSpec?.Labels?.[name],
-    );
+  const names = services.flatMap(({ Spec: { Name, Labels = {} }, Endpoint }) => {
+    const isRestricted = 'shoal.allow-from' in Labels || 'shoal.bind' in Labels;
     const isEverywhere = Endpoint?.Ports?.some(({ PublishMode }) => PublishMode !== 'host');
     return isRestricted && isEverywhere && !('shoal.site' in Labels) ? Name : [];
   });

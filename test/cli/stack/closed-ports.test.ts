@@ -2,13 +2,12 @@ import t from 'tap';
 import { confirmPorts } from '../../../src/cli/stack/closed-ports.ts';
 import { waitingFor } from '../../../src/cli/stack/wait.ts';
 
-async function confirm(Labels: object, node: object, PublishMode = 'ingress', previous = {}) {
+async function confirm(Labels: object, node: object, PublishMode = 'ingress') {
   const notices: string[] = [];
   const overview = { problems: [], services: [], nodes: [{ name: 'node3', ...node }] };
   const service = {
     ID: 'db',
     Spec: { Name: 'db', Labels },
-    PreviousSpec: { Labels: previous },
     Endpoint: { Ports: [{ PublishedPort: 80, PublishMode }] },
   };
   const options = { ...waitingFor(0, true), notify: (line: string) => notices.push(line) };
@@ -31,7 +30,6 @@ t.test('a node that may serve a port by its former access rules is named', async
     ])
       t.strictSame(await confirm(labels, node), []);
     t.strictSame(await confirm(labels, disconnected, 'host'), []);
-    t.strictSame(await confirm(labels, disconnected, 'ingress', labels), [], 'unchanged rules');
   }
   t.strictSame(await confirm({}, disconnected), []);
 });
