@@ -11,6 +11,7 @@ import type { ShoalCommand } from './command-tree.ts';
 import { forEachArgument } from './each.ts';
 import { ignoreCliError, usage } from './error.ts';
 import {
+  addOptions,
   createAgentClient,
   LABEL_ADD_FLAG,
   LABEL_RM_FLAG,
@@ -197,14 +198,14 @@ export function addNodeCommands(program: ShoalCommand, hooks: NodeHooks): ShoalC
     .argument('<node...>', "nodes by id or hostname, or 'self'")
     .description('Print details of nodes')
     .action(inspect);
-  node
-    .command('update')
+  addOptions(node.command('update'), [
+    ['--availability <state>', 'availability: active, pause or drain'],
+    ['--role <role>', 'role: worker or manager'],
+    LABEL_ADD_FLAG,
+    LABEL_RM_FLAG,
+  ])
     .argument('<node>')
     .description('Update a node')
-    .option('--availability <state>', 'availability: active, pause or drain')
-    .option('--role <role>', 'role: worker or manager')
-    .option(...LABEL_ADD_FLAG)
-    .option(...LABEL_RM_FLAG)
     .agentAction((ref, flags) => update(ref, flags, hooks));
   for (const [verb, role, description] of [
     ['promote', 'manager', 'Promote nodes to managers'],
