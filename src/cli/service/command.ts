@@ -9,6 +9,7 @@ import {
   addOptions,
   createAgentClient,
   flagOfKey,
+  mappingOf,
   repeatable,
   type SocketFlags,
 } from '../flags.ts';
@@ -26,7 +27,7 @@ import { prettyService } from '../format/pretty.ts';
 import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.ts';
 import { formatValue } from '../output.ts';
 import { withBlobIds } from '../stack/blobs.ts';
-import { confirmPorts } from '../stack/closed-ports.ts';
+import { ACCESS_LABELS, confirmPorts } from '../stack/closed-ports.ts';
 import { imageResolver } from '../stack/images.ts';
 import { scaleOf } from '../stack/progress.ts';
 import { type WaitOptions, waitConverged, waitingFor } from '../stack/wait.ts';
@@ -47,7 +48,8 @@ import { isSame, removalWarnings, scaledMode, updatedSpec } from './update.ts';
 
 const CONVERGE_SECONDS = 300;
 
-type CommonFlags = SocketFlags<'quiet' | 'detach' | 'rollback' | 'withRegistryAuth'>;
+type CommonFlags = SocketFlags<'quiet' | 'detach' | 'rollback' | 'withRegistryAuth'> &
+  Pick<UpdateFlags, 'labelAdd'>;
 
 /** Adds the ids of the secrets and configs that the spec references by name. */
 const withIds = (api: SwarmApi, spec: Json) =>
@@ -103,7 +105,10 @@ async function converge(
   const onStalled = hasHints ? explainWaitOnce(CONVERGE_SECONDS) : undefined;
   const expected = flags.rollback ? 'rollback' : 'update';
   await waitConverged(api, id, { ...options, onStalled }, expected, image);
-  await confirmPorts(api, [await api.service(id)], options);
+  // No node has former rules for a new service.
+  const setsAccess =
+    flags.rollback || ACCESS_LABELS.some((name) => name in mappingOf(flags.labelAdd));
+  await confirmPorts(api, [await api.service(id)], options, setsAccess);
   const hint = hasHints && (await describeMissingListener(api, id));
   if (hint) console.error(hint);
 }
@@ -207,6 +212,8 @@ async function scale(pairs: readonly string[], flags: CommonFlags): Promise<void
     if (match === undefined) throw usage(`the argument must be SERVICE=REPLICAS, not '${pair}'`);
     return { name: match['name'] ?? '', replicas: match['count'] ?? '' };
   });
+  // Refuses two counts for one service.
+  mappingOf(pairs);
   const api = new SwarmApi(createAgentClient(flags));
   for (const { name, replicas } of requests) {
     const service = await api.service(name);

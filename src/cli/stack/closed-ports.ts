@@ -18,10 +18,12 @@ const SETTLE_MS = 10_000;
 /** Some images initialize their data with a temporary server on the loopback address. */
 const LOOPBACK_MS = 60_000;
 const NAMES_MAX = 5;
+export const ACCESS_LABELS = ['shoal.allow-from', 'shoal.bind'];
 
 /**
  * Warns of a port that only some nodes have opened.
  *
+ * @param setsAccess The command has written the access rules, so it is complete only when the nodes have them.
  * @throws CliError CLI_PARTIAL if no node serves a port, if one is known to serve it without its access rules, or if
  *   the managers cannot say.
  */
@@ -29,16 +31,18 @@ export async function confirmPorts(
   api: SwarmApi,
   services: readonly ServiceJson[],
   options: WaitOptions,
+  setsAccess = true,
 ): Promise<void> {
   const keys = new Set(services.flatMap(listPortKeys));
   if (keys.size === 0) return;
   const ids = new Set(services.map(({ ID }) => ID));
+  const restricted = setsAccess ? services.filter(isRestricted) : [];
   const look = async () => {
     try {
       const overview = await api.overview();
       const missing = [
         ...listUnserved(overview, ids),
-        ...listUnrestricted(overview, services, 'disconnected'),
+        ...(await listUnrestricted(api, overview, restricted, 'disconnected')),
       ];
       return { missing, overview };
     } catch (error) {
@@ -63,27 +67,37 @@ export async function confirmPorts(
   for (const { code, object, summary, remedy } of overview.problems)
     if (code === 'port_taken' && keys.has(object.name))
       notify(`${summary}: ${remedy}`, 'less_redundancy');
-  for (const text of listUnrestricted(overview, services, 'down')) notify(text, 'node_pending');
+  for (const text of await listUnrestricted(api, overview, restricted, 'down'))
+    notify(text, 'node_pending');
 }
 
-/** A node forwards without its agent or its managers, by the last access rules that it got. A site's ports are its own. */
-function listUnrestricted(
+/** A site's ports are its own. */
+const isRestricted = ({ Spec: { Labels = {} }, Endpoint }: ServiceJson) =>
+  ACCESS_LABELS.some((name) => name in Labels) &&
+  !!Endpoint?.Ports?.length &&
+  !('shoal.site' in Labels);
+
+/** A node forwards without its agent or its managers, by the last access rules that it got. */
+async function listUnrestricted(
+  api: SwarmApi,
   { nodes }: Overview,
   services: readonly ServiceJson[],
   state: 'disconnected' | 'down',
-): string[] {
-  const names = services.flatMap(({ Spec: { Name, Labels = {} }, Endpoint }) => {
-    const isRestricted = 'shoal.allow-from' in Labels || 'shoal.bind' in Labels;
+): Promise<string[]> {
+  const away = nodes.filter((node) => node.state === state && !node.hasLeft && !node.isSiteOffline);
+  if (away.length === 0) return [];
+  const texts = services.map(async ({ ID, Spec, Endpoint }) => {
     const isEverywhere = Endpoint?.Ports?.some(({ PublishMode }) => PublishMode !== 'host');
-    return isRestricted && isEverywhere && !('shoal.site' in Labels) ? Name : [];
+    const tasks = isEverywhere ? [] : await api.tasks({ service: [ID] });
+    const hosts = new Set(
+      tasks.filter(({ Status }) => Status.State === 'running').map(({ NodeID }) => NodeID),
+    );
+    const behind = away.flatMap(({ id, name }) => (isEverywhere || hosts.has(id) ? name : []));
+    return behind.length === 0
+      ? []
+      : `the ports of ${Spec.Name} keep their former access rules on ${listSome(behind, NAMES_MAX)} (${state}) until the agent there reconnects: see 'shoal status'`;
   });
-  const behind = nodes.flatMap((node) =>
-    node.state === state && !node.hasLeft && !node.isSiteOffline ? node.name : [],
-  );
-  if (names.length === 0 || behind.length === 0) return [];
-  return [
-    `the ports of ${listSome(names, NAMES_MAX)} keep their former access rules on ${listSome(behind, NAMES_MAX)} (${state}) until the agent there reconnects: see 'shoal status'`,
-  ];
+  return (await Promise.all(texts)).flat();
 }
 
 function listUnserved(overview: Overview, ids: ReadonlySet<string>): string[] {

@@ -8,7 +8,7 @@ import type { ServiceJson, TaskJson } from '../client/docker-json.ts';
 import { errorOf } from '../client/docker-json.ts';
 import type { SwarmApi } from '../client/swarm-api.ts';
 import type { Dependency } from '../compose/convert.ts';
-import { specError } from '../error.ts';
+import { assertComplete, specError } from '../error.ts';
 import { describeSpared } from './clusters.ts';
 import { type Download, DownloadClock } from './download-clock.ts';
 import { findFinalFailure, readFailure, suggestStopFirst } from './failures.ts';
@@ -158,6 +158,8 @@ export async function waitConverged(
 /**
  * An update that starts first completes while the last task of the former version still runs, and may get requests.
  * After a scale to 0 the next command may need the volumes.
+ *
+ * @throws CliError CLI_PARTIAL if a task of such a service is still running at the timeout.
  */
 export async function awaitReplaced(
   api: SwarmApi,
@@ -175,21 +177,25 @@ export async function awaitReplaced(
     names.has(ServiceID) &&
     ['shutdown', 'remove'].includes(DesiredState) &&
     Status.State === 'running';
-  const endMs = performance.now() + Math.min(REPLACED_MS_MAX, options.timeoutMs);
+  const emptied = new Set(services.filter((one) => scaleOf(one) === 0).map(({ ID }) => ID));
+  const startMs = performance.now();
+  const isAwaited = ({ ServiceID }: TaskJson) =>
+    performance.now() - startMs <
+    Math.min(emptied.has(ServiceID) ? Infinity : REPLACED_MS_MAX, options.timeoutMs);
   const silent = { ...options, timeoutMs: Infinity, print: () => {}, onStalled: undefined };
   const left = await poll(silent, async () => {
     const replaced = (await listTasks()).filter(isReplaced);
     // The tasks of a node that is down count as running for a day.
     const nodes = replaced.length > 0 ? await api.client.get('/nodes') : [];
     const down = new Set(nodes.flatMap(({ ID, Status }) => (Status.State === 'down' ? ID : [])));
-    const result = replaced.find(({ NodeID = '' }) => !down.has(NodeID)) ?? null;
-    return result && performance.now() < endMs ? { text: '' } : { text: '', result };
+    const result = replaced.filter(({ NodeID = '' }) => !down.has(NodeID));
+    return result.some(isAwaited) ? { text: '' } : { text: '', result };
   });
-  const name = names.get(left?.ServiceID ?? '');
-  if (name === undefined) return;
-  (options.notify ?? options.print)(
-    printable(`${name}: an old task is still running: see 'shoal service ps ${name}'`),
-  );
+  const describe = (id: string) =>
+    `${names.get(id)}: an old task is still running: see 'shoal service ps ${names.get(id)}'`;
+  const ids = [...new Set(left.map(({ ServiceID }) => ServiceID))];
+  assertComplete(ids.filter((id) => emptied.has(id)).map(describe));
+  for (const id of ids) (options.notify ?? options.print)(printable(describe(id)));
 }
 
 /** Waits until all tasks of the stack have ended, or only the tasks of service `id`. */

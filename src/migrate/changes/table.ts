@@ -293,7 +293,7 @@ export const CHANGES = {
   options_are_refused: {
     release: '0.10.0',
     ifYou:
-      'use an unknown network option or mount flag, give a label, option, mount field, `--env` or flag of a service two values, restrict a `bridge` network by its options, or have a file that adds a policy, `internal` or `encrypted` to an existing network',
+      'use an unknown network option or mount flag, give a label, option, mount field, `--env` or flag two values, restrict a `bridge` network by its options, or have a file that adds a policy, `internal` or `encrypted` to an existing network',
     remedy:
       'Correct or remove it, or give the network a new name. Each is now an error, instead of being ignored.',
   },
@@ -368,7 +368,7 @@ export const CHANGES = {
   partial_results: {
     release: '0.10.0',
     ifYou:
-      'run `shoal volume ls`, `flows`, `policy suggest`, `fault ls`, `top` or `report` from a script while a node is down or silent',
+      'run `shoal volume ls`, `flows`, `policy suggest`, `fault ls`, `top` or `report` from a script while a node that has part of the result does not respond',
     remedy:
       'Add `|| true` if a [partial result](docs/reference/cli.md#exit-codes) is enough: the output is the same, but the exit code is 1. It is also 1 when a restore could not set an owner or attribute, and when `port-forward` is interrupted with connections open.',
   },
@@ -381,9 +381,9 @@ export const CHANGES = {
   unserved_ports: {
     release: '0.10.0',
     ifYou:
-      'deploy a service while another program or host still has its published port or floating address, while its program listens only on loopback, or with a new allowlist while a node is disconnected',
+      'deploy a service while another program or host still has its published port or floating address, while its program listens only on loopback, or with an allowlist while a node is disconnected',
     remedy:
-      'Add `--detach`, or free it first. A command that waits now fails if no node serves the port, and `service create` also waits for its hostnames.',
+      'Add `--detach`, or free it first. A command that waits now fails if no node serves the port, `service create` also waits for its hostnames, and a scale to 0 fails if a task is still running.',
   },
   port_addresses: {
     release: '0.10.0',

@@ -2,16 +2,24 @@ import t from 'tap';
 import { confirmPorts } from '../../../src/cli/stack/closed-ports.ts';
 import { waitingFor } from '../../../src/cli/stack/wait.ts';
 
-async function confirm(Labels: object, node: object, PublishMode = 'ingress') {
+async function confirm(
+  Labels: object,
+  node: object,
+  PublishMode = 'ingress',
+  host = 'n1',
+  setsAccess = true,
+) {
   const notices: string[] = [];
-  const overview = { problems: [], services: [], nodes: [{ name: 'node3', ...node }] };
+  const overview = { problems: [], services: [], nodes: [{ id: 'n3', name: 'node3', ...node }] };
   const service = {
     ID: 'db',
     Spec: { Name: 'db', Labels },
     Endpoint: { Ports: [{ PublishedPort: 80, PublishMode }] },
   };
   const options = { ...waitingFor(0, true), notify: (line: string) => notices.push(line) };
-  await confirmPorts({ overview: async () => overview } as never, [service] as never, options);
+  const tasks = [{ NodeID: host, Status: { State: 'running' } }];
+  const api = { overview: async () => overview, tasks: async () => tasks };
+  await confirmPorts(api as never, [service] as never, options, setsAccess);
   return notices;
 }
 
@@ -30,6 +38,8 @@ t.test('a node that may serve a port by its former access rules is named', async
     ])
       t.strictSame(await confirm(labels, node), []);
     t.strictSame(await confirm(labels, disconnected, 'host'), []);
+    await t.rejects(confirm(labels, disconnected, 'host', 'n3'), { code: 'CLI_PARTIAL' });
+    t.strictSame(await confirm(labels, disconnected, 'ingress', 'n3', false), [], 'a scale');
   }
   t.strictSame(await confirm({}, disconnected), []);
 });

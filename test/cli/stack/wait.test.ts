@@ -40,6 +40,7 @@ t.test('a scale to 0 waits until the task has stopped', async (t) => {
   const tasks = [removed, { ...removed, Status: { State: 'shutdown' } }];
   const service = { ID: 's1', Spec } as ServiceJson;
   t.strictSame(await wait(tasks, 60_000, service), { looks: 2, notices: [] });
+  await t.rejects(wait([removed], 0, service), { code: 'CLI_PARTIAL', message: /db: an old task/ });
 });
 
 t.test('other tasks do not hold it', async (t) => {
