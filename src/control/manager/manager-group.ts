@@ -260,6 +260,7 @@ export class ManagerGroup {
       propose,
       methods: this.#methods,
       createAgentClient: (hint) => this.#clients.of(hint),
+      appliedIndex: () => replica.raft.appliedIndex,
       waitApplied: (index, signal) => replica.waitApplied(index, signal),
     });
   }

@@ -62,6 +62,7 @@ class World {
       propose: (dedupe) => this.#propose('me', dedupe),
       methods: methods('me'),
       createAgentClient: (place) => this.#pair(place.nodeId).client,
+      appliedIndex: () => this.appliedIndex,
       waitApplied: async (index) => {
         await until(`${index} is applied`, FORWARD_WAIT, () => this.appliedIndex >= index);
       },
@@ -220,6 +221,7 @@ t.test(
 t.test('a proposal resolves when it is applied locally', async (t) => {
   let isWaiting = false;
   const world = new World(at(A), {
+    appliedIndex: () => 0,
     waitApplied: () => {
       isWaiting = true;
       return until('applied', FORWARD_WAIT, () => world.appliedIndex >= 99);

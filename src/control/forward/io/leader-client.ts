@@ -1,8 +1,8 @@
+import { randomUUID } from 'node:crypto';
 import { backoffMs } from '../../../base/backoff.ts';
 import { defer } from '../../../base/defer.ts';
 import { Emitter } from '../../../base/emitter.ts';
 import { withTimeLimit } from '../../../base/io/abort-with.ts';
-import { newId } from '../../../base/io/ids.ts';
 import { waitUntil } from '../../../base/io/wait-until.ts';
 import { SwarmError } from '../../../model/swarm-error.ts';
 import type { NodeId } from '../../../model/swarm-model.ts';
@@ -39,6 +39,7 @@ export interface LeaderClientConfig extends ForwardMethods {
   readonly propose: Propose;
   /** A shared client; not closed here. */
   readonly createAgentClient: (leader: LeaderHint) => ForwardClient;
+  readonly appliedIndex: () => number;
   /** Resolves when the local state includes entry `index`. */
   readonly waitApplied: (index: number, signal: AbortSignal) => Promise<void>;
   readonly noLeaderMsMax?: number;
@@ -83,7 +84,7 @@ export class LeaderClient {
    * @throws SwarmError the store's refusal; `SWARM_NO_QUORUM` if nothing was changed;
    *   `SWARM_OUTCOME_UNKNOWN` if the command may have been committed.
    */
-  async propose(command: object, dedupe = newId<string>()) {
+  async propose(command: object, dedupe: string = randomUUID()) {
     const done = await this.#request<Extract<ProposeOutcome, { kind: 'done' }>>(
       (leader, options) =>
         leader.local
@@ -91,7 +92,7 @@ export class LeaderClient {
           : this.#config.createAgentClient(leader).propose(dedupe, command, options),
       { timeoutMs: this.#config.proposeMsMax ?? PROPOSE_MS_MAX, repeatable: true },
     );
-    await this.#waitApplied(done.index);
+    if (this.#config.appliedIndex() < done.index) await this.#waitApplied(done.index);
     return { id: done.id, index: done.index };
   }
 

@@ -51,8 +51,12 @@ export function diff(before: unknown, after: unknown, sources?: ReadonlyMap<obje
 }
 
 function diffFields(before: unknown, after: object, sources?: ReadonlyMap<object, Path>): Patch {
-  const names = namesOf(after);
-  const patches = names.map((name) => diff(fieldOf(before, name), fieldOf(after, name), sources));
+  const [names, values] = columnsOf(after);
+  const [oldNames, oldValues] = columnsOf(before);
+  // Most rows keep their fields, and a position is much cheaper to read than a name.
+  const patches = names.map((name, at) =>
+    diff(oldNames[at] === name ? oldValues[at] : fieldOf(before, name), values[at], sources),
+  );
   const changed: Record<string, Patch> = {};
   let count = 0;
   for (let at = 0; at < names.length; at++) {
@@ -61,7 +65,7 @@ function diffFields(before: unknown, after: object, sources?: ReadonlyMap<object
     count++;
   }
   let position = 0;
-  for (const name of namesOf(before)) {
+  for (const name of oldNames) {
     if (name === names[position]) position++;
     else if (fieldOf(after, name) !== undefined)
       return ['fields', Object.fromEntries(names.map((one, at) => [one, patches[at] as Patch]))];
@@ -157,8 +161,13 @@ const isRecord = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
 /** Omits `undefined` values, as JSON does. */
-const namesOf = (value: unknown): string[] =>
-  isRecord(value) ? Object.keys(value).filter((name) => value[name] !== undefined) : [];
+function columnsOf(value: unknown): [names: string[], values: unknown[]] {
+  if (!isRecord(value)) return [[], []];
+  const [names, values] = [Object.keys(value), Object.values(value)];
+  if (!values.includes(undefined)) return [names, values];
+  const isSet = (_: unknown, at: number) => values[at] !== undefined;
+  return [names.filter(isSet), values.filter(isSet)];
+}
 
 // Users choose some of the names, so these two must cope with a label called `__proto__`.
 const fieldOf = (value: unknown, name: string): unknown =>

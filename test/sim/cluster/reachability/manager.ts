@@ -107,6 +107,7 @@ export class SimManager {
       },
       onLeaderChange: replica.onStatus,
       createAgentClient: (hint) => this.#clients.of(hint),
+      appliedIndex: () => replica.raft.appliedIndex,
       waitApplied: (index, signal) => replica.waitApplied(index, signal),
     });
   }
