@@ -77,7 +77,7 @@ export async function gatherReport(socketPath: string, limits: ReportLimits) {
     overview,
     gatherer.addNode(own),
     ...(isWholeSwarm ? SWARM_PARTS : []).map(([file, path, render]) =>
-      gatherer.add([`swarm/${file}`, encodeURI(path), render]),
+      gatherer.add([`swarm/${file}`, path, render]),
     ),
   ]);
   const others = members.filter(({ isSelf }) => isWholeSwarm && !isSelf);
