@@ -237,7 +237,8 @@ configs: { conf: { file: ./password } }
       TIMEOUT_MS,
       async () => (await must('node', 'ps', '-q', 'node1', 'node2', 'node3')) === '',
     );
-    const range = ['--since', '10m', '--until', '0s'];
+    // The docker CLI rounds a relative time down to the second, which could exclude the removal.
+    const range = ['--since', '10m', '--until', new Date().toISOString()];
     const events = await must('events', ...range, '--filter', 'type=service');
     t.match(events, /service create \w{25} \(name=web\)/);
     t.match(events, /service update \w{25} \(name=web, replicas\.new=4, replicas\.old=3\)/);

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import t from 'tap';
 import { parseBindTo } from '../../src/base/address-ranges.ts';
-import type { NodeJson } from '../../src/cli/client/docker-json.ts';
+import { type NodeJson, SWARM_NETWORKS } from '../../src/cli/client/docker-json.ts';
 import {
   chooseByRoute,
   chooseFirstAddress,
@@ -440,7 +440,7 @@ t.test('a swarm that an interrupted command has left is still new', async (t) =>
     const answers: Record<string, unknown> = {
       '/shoal/v1/encryption': { required: false },
       '/services': [],
-      '/networks': [{ Scope: 'local' }, { Scope: 'swarm', Ingress: true }],
+      [SWARM_NETWORKS]: [{ Scope: 'swarm', Ingress: true }],
       ...changed,
     };
     const get = async (path: string) => answers[path];
@@ -459,7 +459,7 @@ t.test('a swarm that an interrupted command has left is still new', async (t) =>
     [[node('a', { 'shoal.ssh': 'root@a' })], {}],
     [[node('a'), node('b')], {}],
     [alone, { '/services': [{}] }],
-    [alone, { '/networks': [{ Scope: 'swarm' }] }],
+    [alone, { [SWARM_NETWORKS]: [{ Scope: 'swarm' }] }],
   ] as const) {
     t.equal(await read(['a'], [...nodes], changed), 'kept');
     t.equal(await read(['a', ''], [...nodes], changed), 'plain');

@@ -64,7 +64,7 @@ services:
     isolation: default
     labels: {l: v}
     logging: {driver: d, options: {o: v}}
-    networks: {outer: , own: {aliases: [b], driver_opts: {o: v}}}
+    networks: {outer: , own: {aliases: [b], driver_opts: {com.docker.network.endpoint.ifname: v}}}
     ports: [{mode: host, target: 1, published: 2, protocol: udp}, "3:4"]
     read_only: true
     secrets: ${REFERENCES}
