@@ -41,10 +41,7 @@ t.test("an attachment's option is refused, unless it is Docker's or stored alrea
     },
   });
   t.throws(() => checkServiceSpec(attached('encrypted')), /set encrypted on the network itself/);
-  t.throws(
-    () => checkServiceSpec(attached('foo'), attached('bar')),
-    /foo has no effect.*omit it/,
-  );
+  t.throws(() => checkServiceSpec(attached('foo'), attached('bar')), /foo has no effect.*omit it/);
   t.doesNotThrow(() => checkServiceSpec(attached('foo'), attached('foo')));
   t.doesNotThrow(() => checkServiceSpec(attached('com.docker.network.endpoint.sysctls')));
 });
