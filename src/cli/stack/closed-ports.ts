@@ -71,13 +71,13 @@ export async function confirmPorts(
     notify(text, 'node_pending');
 }
 
-/** A site's ports are its own. */
+/** A site's service is skipped: only that site's nodes open its ports, and an offline site counts as pending. */
 const isRestricted = ({ Spec: { Labels = {} }, Endpoint }: ServiceJson) =>
   ACCESS_LABELS.some((name) => name in Labels) &&
   !!Endpoint?.Ports?.length &&
   !('shoal.site' in Labels);
 
-/** A node forwards without its agent or its managers, by the last access rules that it got. */
+/** Names the unreachable nodes that serve these ports. They keep forwarding under the last access rules they received. */
 async function listUnrestricted(
   api: SwarmApi,
   { nodes }: Overview,
